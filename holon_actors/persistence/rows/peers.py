@@ -14,7 +14,7 @@ from holon_actors.persistence.rows import keys
 from holon_actors.persistence.rows.layouts import Head, Lease
 from holon_actors.storage.store import Row
 
-_OLDEST_RELEASE = (0, 16)  # The oldest release whose engines may share a store with this one.
+_OLDEST_RELEASE = (0, 17)  # The oldest release whose engines may share a store with this one.
 
 
 class Peers:

@@ -46,7 +46,6 @@ class Outcome(IntEnum):
     REPEATED = 1  # A key has stored the id before.
     REFUSED = 2  # The result is the caller's error.
     # After each further outcome, nothing is stored, and another attempt may succeed.
-    OLD_HOST = 3  # A key has a host of 0.16.0, which knows no batches.
     OBSTACLE = 4  # The result says what was in the way.
     BUSY = 5  # The result is a key that could not be held in time.
     BEATEN = 6  # The result is a key that an older batch holds or awaits.

@@ -70,11 +70,11 @@ class PeerShare:
         elif report.failure:  # The callers may try again.
             self._end_all(Outcome.OBSTACLE, report.failure)
 
-    def take_failure(self, reason: str, lost_process: str, *, is_old: bool) -> None:
+    def take_failure(self, reason: str, lost_process: str) -> None:
         """Note that a round has got no report. The peer gives its share up by itself."""
         self.has_changes = False
         self.lost_process = lost_process
-        self._end_all(Outcome.OLD_HOST if is_old else Outcome.OBSTACLE, reason)
+        self._end_all(Outcome.OBSTACLE, reason)
 
     def _end_all(self, outcome: Outcome, result: object) -> None:
         for entry in self.entries.values():

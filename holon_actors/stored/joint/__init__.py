@@ -5,6 +5,4 @@ takes the transactions, and has the keys of those that wait loaded by `preparing
 batch, and `guest` serves the share of another host's. `share` holds the keys of one host, each by a
 `claim`, and `doubt` sees the joint write through. `handlers` calls a handler, and `probes` answers
 a caller that waits for a key.
-
-`chain` has all that is only needed beside Holon 0.16.0.
 """

@@ -59,7 +59,6 @@ class Desk:
         self._names = system._keyed_actors.names
         self._tasks: dict[asyncio.Task[None], None] = {}
         self._guests: dict[int, Guest] = {}  # By their attempts.
-        self._listeners: dict[int, list[Callable[[TransactionNews], None]]] = {}
         self._is_step_planned = False
         self._is_closed = False
         self._shed_timer: asyncio.TimerHandle | None = None
@@ -223,25 +222,9 @@ class Desk:
             guest.answer(reply, guest.GIVEN_UP)
 
     def take_news(self, news: TransactionNews) -> None:
-        """Take the end of a batch, or of a chain."""
+        """Take the end of a batch."""
         if news.attempt in self._guests:
             self._guests[news.attempt].take_news(news)
-        for listener in self._listeners.pop(news.attempt, ()):
-            listener(news)
-
-    def listen(
-        self, attempt: int, listener: Callable[[TransactionNews], None], end: asyncio.Future[bool]
-    ) -> None:
-        """Pass the news of a chain's attempt on, until a future ends."""
-        listeners = self._listeners.setdefault(attempt, [])
-        listeners.append(listener)
-
-        def stop_listening(_end: object) -> None:
-            listeners.remove(listener)
-            if not listeners:
-                self._listeners.pop(attempt, None)
-
-        end.add_done_callback(stop_listening)
 
 
 def _make_verdict(transaction: Enlisted, outcome: Outcome, reason: str) -> Verdict:

@@ -8,7 +8,7 @@ from typing import Any
 from holon_actors.actors.keyed.remote_route import RemoteRoute
 from holon_actors.actors.keyed.router import KeyRef
 from holon_actors.actors.keyed.stored_messages import RunShare, Transact, TransactionNews
-from holon_actors.actors.remote.conversations.proxies import is_unreadable, take_lost_process
+from holon_actors.actors.remote.conversations.proxies import take_lost_process
 from holon_actors.actors.remote.sending.reply_future import ReplyFuture
 from holon_actors.stored.core import joint
 from holon_actors.stored.core.batches import Report
@@ -67,8 +67,7 @@ class Peer(PeerShare):
             report = Report(*await self._ask(request))
         except Exception as error:  # noqa: BLE001  # If it lasts, the caller gets it from a key.
             reason = str(error) or f"the host of {self._ref.address} is silent"
-            # A request has only bytes of the user's, so a host that cannot read it lacks its class.
-            self.take_failure(reason, take_lost_process(error), is_old=is_unreadable(error))
+            self.take_failure(reason, take_lost_process(error))
             self.announce(is_committed=False)
         else:
             self.take_report(report, request.size)

@@ -16,7 +16,6 @@ from holon_actors.actors.kernel.reply import RemoteAsker
 from holon_actors.actors.keyed.stored_messages import Transact
 from holon_actors.actors.remote.conversations.proxies import mark_unreadable
 from holon_actors.persistence.codec import dump_error, values
-from holon_actors.stored.core import joint
 from holon_actors.stored.core.ids import refuse_repeat
 from holon_actors.stored.core.joint import Vote
 from holon_actors.stored.core.writes import KeyWrites
@@ -30,6 +29,11 @@ if TYPE_CHECKING:
 async def answer_probe(instance: Instance, request: Transact, reply: Any) -> None:
     """Reply with a vote that has no obstacle, or fail as the transaction itself would."""
     instance.cell.take_over_reply()
+    if not request.is_probe:
+        # For ten seconds after it has met an older host, a caller of 0.17.0 sends whole
+        # transactions this way. It would take a vote without an obstacle for a commit.
+        answer(reply, Vote(obstacle="the host takes transactions only in batches"))
+        return
     try:
         load_messages(instance, request)
         vote = await look_for_id(instance.key, request)
@@ -88,10 +92,6 @@ def answer(reply: Any, vote: Vote) -> None:
 
 
 def _list_fields(vote: Vote, *, is_remote: bool) -> list[object]:
-    if is_remote:
-        refusal = vote.refusal
-        vote = vote._replace(
-            writes=[*map(joint.pack_write, vote.writes)],
-            refusal=dump_error(refusal) if isinstance(refusal, BaseException) else refusal,
-        )
+    if is_remote and isinstance(vote.refusal, BaseException):
+        vote = vote._replace(refusal=dump_error(vote.refusal))
     return [*vote]

@@ -20,7 +20,6 @@ from typing import Any, cast
 from holon_actors.actors.errors import ActorStopped, AskTimeout, MailboxFull, NodeUnreachable
 from holon_actors.actors.keyed.router import KeyRef
 from holon_actors.actors.keyed.stored_messages import FeedPage, LeaveFeed, PollFeed
-from holon_actors.actors.remote.conversations.proxies import is_unreadable
 from holon_actors.persistence.errors import StoreUnavailable
 from holon_actors.stored.core.feeds import Position, RelayedItems
 from holon_actors.stored.core.members import MEMBERS_POLL_S
@@ -31,7 +30,6 @@ from holon_actors.util.loops.wakeups import Wakeup
 
 INTERRUPTIONS = (ActorStopped, AskTimeout, MailboxFull, NodeUnreachable, StoreUnavailable)
 _ASK_S = 120.0  # A host answers each poll sooner: see `core.members`.
-_OLD_HOST_S = 5.0  # A host of 0.16.0 logs each poll, so it gets one only this often.
 _FIRST_BACKOFF_S = 0.005
 
 _logger = logging.getLogger("holon_actors.durable")
@@ -70,12 +68,6 @@ class Relay:
             return await self.ref.ask(request, _ASK_S)
         except INTERRUPTIONS:
             return None
-        except Exception as error:
-            if not is_unreadable(error):
-                raise
-        self.is_connected = False
-        await asyncio.sleep(_OLD_HOST_S)
-        return None
 
     # --- followers ---
 

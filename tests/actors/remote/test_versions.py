@@ -136,7 +136,7 @@ async def test_nodes_that_meet_through_the_other_node_learn_all_versions_without
 async def test_an_older_release_gets_one_refusal_whichever_side_dials(
     here: ActorSystem, refused_release: Release
 ) -> None:
-    refusal = "runs Holon 0.15.0 or older: upgrade it to 0.16.0 first"
+    refusal = "runs Holon 0.16.0 or older: upgrade it to 0.17.0 first"
     async with _running(refused_release) as old:
         with pytest.raises(NodeUnreachable, match=refusal):
             await here.connect(old.url, 60)

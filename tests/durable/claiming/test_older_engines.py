@@ -16,7 +16,7 @@ async def start_as(release, world, monkeypatch, *flows):
 
 
 @pytest.mark.system
-@pytest.mark.parametrize("release", ["0.15.0", "0.9.1"])
+@pytest.mark.parametrize("release", ["0.16.0", "0.9.1"])
 async def test_an_engine_does_not_start_beside_an_older_release(release, tmp_path, monkeypatch):
     store = tmp_path / "jobs.db"
     monkeypatch.setattr(own_lease, "__version__", release)
@@ -29,7 +29,7 @@ async def test_an_engine_does_not_start_beside_an_older_release(release, tmp_pat
         assert await newer.execute("abs", -2) == 2
 
 
-@pytest.mark.parametrize("release", ["0.16.0", "0.18.0rc1", "1.0.0"])
+@pytest.mark.parametrize("release", ["0.17.0", "0.19.0rc1", "1.0.0"])
 @simulated
 async def test_an_engine_starts_beside_the_last_release_and_later_ones(world, release, monkeypatch):
     await start_as(release, world, monkeypatch, world.step("bill"))
@@ -40,7 +40,7 @@ async def test_an_engine_starts_beside_the_last_release_and_later_ones(world, re
 @simulated
 async def test_the_expired_lease_of_an_older_release_stops_no_engine(world, monkeypatch):
     bill = world.step("bill")
-    world.sim.crash(await start_as("0.15.0", world, monkeypatch, bill))
+    world.sim.crash(await start_as("0.16.0", world, monkeypatch, bill))
     await asyncio.sleep(60)
     await world.start(bill)
     assert await world.client.execute("bill", 3) == 3

@@ -21,7 +21,6 @@ from holon_actors.actors.errors import HandlerCancelled
 from holon_actors.durable import DurableEngine, KeyReused
 from holon_actors.stored.core import batches
 from holon_actors.stored.joint import claim
-from holon_actors.stored.joint.chain import asking
 from holon_actors.testing import Constant, StoreProfile
 from holon_actors.viz import metrics_registry
 from tests.durable.stored.joint.wallets import Adding, Funds, Wallet
@@ -182,12 +181,6 @@ async def test_a_bug_of_the_first_transaction_costs_a_key_no_later_batch(bank):
     assert sizes == [2, 6]
 
 
-@pytest.fixture(params=["batch", "chain"])
-def _in_both_protocols(request, monkeypatch):
-    if request.param == "chain":
-        monkeypatch.setattr(asking, "is_needed", lambda *_: True)
-
-
 @simulated
 async def test_refusals_end_although_each_unloads_an_entity_of_another_host(bank):
     store = bank.sim.store()
@@ -209,7 +202,6 @@ async def test_refusals_end_although_each_unloads_an_entity_of_another_host(bank
         assert [*map(type, outcomes)] == [tuple, Rejected] * 3
 
 
-@pytest.mark.usefixtures("_in_both_protocols")
 @pytest.mark.parametrize("ask_id", [None, "order"])
 @simulated
 async def test_a_handler_that_raises_a_cancellation_fails_only_its_transaction(bank, ask_id):
@@ -233,7 +225,6 @@ async def test_a_handler_that_exits_leaves_no_change_to_be_stored():
         assert await shop.ask(Shop.add(0)) == 100
 
 
-@pytest.mark.usefixtures("_in_both_protocols")
 @simulated
 async def test_a_refusal_undoes_a_become(bank):
     await open_shop(bank)
