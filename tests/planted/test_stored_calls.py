@@ -9,6 +9,7 @@ from holon_actors import AskTimeout
 from holon_actors.actors.keyed import repeated_asks
 from holon_actors.actors.keyed.core.ownership import Ownership
 from holon_actors.actors.keyed.core.store_lease import StoreLease
+from holon_actors.actors.keyed.departure import Departure
 from holon_actors.actors.keyed.lanes.server import LaneServer
 from holon_actors.durable import CodecError
 from holon_actors.stored.callers import sending
@@ -20,7 +21,7 @@ from holon_actors.stored.core.writes import KeyWrites
 from holon_actors.stored.for_engines import calls, hosting
 from holon_actors.stored.turns import encoded_asks
 from holon_actors.stored.turns.instance import Instance
-from tests.durable.stored import book_hosts, test_engine_restarts
+from tests.durable.stored import book_hosts, test_engine_restarts, test_last_host
 from tests.durable.stored.book_calls import Books
 from tests.durable.stored.scenarios import promises_hold
 from tests.planted.kit import assert_found
@@ -210,3 +211,9 @@ def test_an_example_finds_a_stopped_engine_that_forgets_its_callers(monkeypatch)
     monkeypatch.setattr(Ownership, "take_over_callers", does_nothing)
     with pytest.raises(AskTimeout):
         test_engine_restarts.test_a_member_of_the_cluster_reaches_the_next_engine(pause_s=0)
+
+
+def test_an_example_finds_hosts_that_take_each_other_for_successors(monkeypatch):
+    monkeypatch.setattr(Departure, "check_successors", does_nothing)
+    with pytest.raises(AssertionError, match="NodeUnreachable"):
+        test_last_host.test_hosts_that_stop_together_cut_no_transfer_in_half(nodes="ab", gap_s=0)
