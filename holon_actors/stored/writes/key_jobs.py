@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from holon_actors.errors import ConfigError
 from holon_actors.persistence.connection import StoreConnection
 from holon_actors.persistence.rows import Name
-from holon_actors.persistence.submits.job_calls import KeyCalls
+from holon_actors.persistence.submits.job_calls import KeyCalls, MissedJobs
 from holon_actors.persistence.submits.outbox import start_job
 from holon_actors.storage.store import Row
 
@@ -25,7 +25,7 @@ class KeyJobs:
         self, connection: StoreConnection, apply_staged: Callable[[], Awaitable[object]]
     ) -> None:
         self._connection = connection
-        self._apply_staged = apply_staged
+        self._missed_jobs = MissedJobs(connection, apply_staged)
         self._has_reported_damage = False
 
     async def start_jobs(self, rows: Iterable[Row]) -> None:
@@ -44,7 +44,7 @@ class KeyJobs:
         The key's host gives the `rows` that it has just written, and its `permit`. The store may
         have further ones up to the time `unknown_until`, which is 0 if it has none.
         """
-        calls = KeyCalls(self._connection, name, self._apply_staged, permit)
+        calls = KeyCalls(self._connection, name, self._missed_jobs, permit)
         try:
             await (calls.apply_stored(unknown_until) if unknown_until else calls.apply(rows))
         except ConfigError as error:

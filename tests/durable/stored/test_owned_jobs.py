@@ -14,7 +14,7 @@ from holon_actors import ConfigError, DurableEngine, Rejected, StoredActor, flow
 from holon_actors.durable import JobUpdate, StoreUnavailable
 from holon_actors.persistence.connection import connect
 from holon_actors.persistence.rows import JobRows, Name, entity_layouts, keys
-from holon_actors.persistence.submits.job_calls import KeyCalls
+from holon_actors.persistence.submits.job_calls import KeyCalls, MissedJobs
 from holon_actors.storage.addresses import store_at
 from holon_actors.stored.queries import dead_letters, entity_queries, pruning
 from holon_actors.stored.turns import effects
@@ -338,6 +338,14 @@ async def restart(bank):
     await asyncio.sleep(30)
 
 
+def make_missed_jobs(connection):
+    return MissedJobs(connection, partial(asyncio.sleep, 0))
+
+
+def make_key_calls(connection):
+    return KeyCalls(connection, ADA, make_missed_jobs(connection))
+
+
 def count_rows(bank, *prefixes):
     return [bank.count_rows(prefix) for prefix in prefixes]
 
@@ -387,6 +395,44 @@ async def test_a_reader_or_another_key_finds_a_job_that_is_still_a_call(bank, mo
         assert await worker.job("job") == "bob"
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("call", [("cancel_job", "gone"), ("send_event", "gone", "go")])
+@simulated
+async def test_keys_that_miss_their_jobs_at_once_read_each_call_only_a_few_times(bank, call):
+    key_count = 80
+    await bank.host_all(Office)
+    table = bank.sim.store().table
+    read_table = table.read
+    row_keys = []
+
+    def read_and_note(*arguments):
+        snapshot = read_table(*arguments)
+        row_keys.extend(row.key for rows in snapshot.rows for row in rows)
+        return snapshot
+
+    with mock.patch.object(table, "read", read_and_note):
+        offices = [bank.ref(Office, str(number)) for number in range(key_count)]
+        await asyncio.gather(*(office.ask(make_do(call), timeout=60) for office in offices))
+    assert bank.count_rows(entity_layouts.JOB_CALLS) == 0
+    assert sum(key.startswith(entity_layouts.JOB_CALLS) for key in row_keys) < 10 * key_count
+
+
+@simulated
+async def test_a_shared_search_outlasts_the_reader_that_has_started_it(bank):
+    await bank.host_all(Office)
+    await commit_and_crash(bank, start_delivery(1, "plain"), start_approval("call"))
+    connection = bank.connect()
+    missed_jobs = make_missed_jobs(connection)
+    earlier, cancelled, *others = [
+        asyncio.ensure_future(missed_jobs.start([job_id]))
+        for job_id in ("gone", "gone", "plain", "call")
+    ]
+    await earlier
+    assert cancelled.cancel()
+    await asyncio.gather(*others)
+    assert all(await connection.get([keys.head("plain"), keys.head("call")]))
+
+
 @simulated
 async def test_a_slow_host_does_not_repeat_a_cancel_on_the_next_job_with_its_id(bank):
     async with running(bank) as worker:
@@ -394,7 +440,7 @@ async def test_a_slow_host_does_not_repeat_a_cancel_on_the_next_job_with_its_id(
         connection = connect(bank.sim.store())
         (rows,) = (await connection.read([keys.under(ADA.job_calls)])).rows
         for _ in range(2):
-            await KeyCalls(connection, ADA, partial(asyncio.sleep, 0)).apply(rows)
+            await make_key_calls(connection).apply(rows)
         await asyncio.sleep(5)
         assert (await worker.describe("job")).info.status == "waiting"
         assert await bank.list_dead_letters() == []
@@ -543,7 +589,7 @@ async def test_hosts_that_race_for_the_calls_of_a_key_apply_each_once_and_in_ord
             await engine.ref(Office, "ada").ask(make_do(*steps), timeout=60)
         with ExitStack() as stack:
             stores = [stack.enter_context(closing(store_at(address))) for _ in range(3)]
-            racers = [KeyCalls(connect(store), ADA, partial(asyncio.sleep, 0)) for store in stores]
+            racers = [make_key_calls(connect(store)) for store in stores]
             await asyncio.gather(*(racer.apply_stored() for racer in racers))
         for number in range(10):
             assert await engine.job(f"job-{number}") == "1"
