@@ -62,6 +62,20 @@ async def test_the_message_of_a_failed_handler_is_not_sent(bank):
     assert await read_bob(bank) == ["kept"]
 
 
+@simulated
+async def test_a_message_of_a_key_on_the_same_host_does_not_pass_an_earlier_send(bank):
+    async with DurableEngine(bank.sim.store(), entities=[Payer]) as engine:
+        ada = engine.ref(Payer, "ada")
+        bob = engine.ref(Payer, "bob")
+        expected = []
+        for number in range(5):
+            await bob.send(Account.note(f"caller {number}"))
+            await ada.ask(Payer.pass_on(Payer.ref("bob"), list_notes(f"key {number}")))
+            expected += [f"caller {number}", f"key {number}"]
+            await asyncio.sleep(5.1)
+        assert await bob.ask(Account.note(None)) == expected
+
+
 ATTEMPTS = []
 
 
