@@ -230,6 +230,37 @@ async def test_a_dropped_message_takes_no_end_along(system: ActorSystem) -> None
     assert seen == [Terminated(other, "stopped"), 4, 5]
 
 
+async def test_a_full_mailbox_keeps_an_end_that_comes_from_the_stash(system: ActorSystem) -> None:
+    seen: list[Any] = []
+    hold = asyncio.Event()
+    stashed = asyncio.Event()
+
+    def handle(me: Any, message: Any, sender: Any) -> Any:
+        if message == "watch":
+            return me.watch(other)
+        if message == "unstash":
+            me.unstash_all()
+            return hold.wait()
+        if not stashed.is_set():
+            stashed.set()
+            return me.stash()
+        return seen.append(message)
+
+    other = system.spawn(Echo)
+    ref = system.spawn(Scripted, handle, mailbox=Bounded(2, "drop-old"))
+    ref.tell("watch")
+    other.stop()
+    await stashed.wait()
+    ref.tell("unstash")
+    await iterations()
+    # A `Terminated` that a program tells is an ordinary message.
+    for message in (1, Terminated(other, "told"), 2, 3):
+        ref.tell(message)
+    hold.set()
+    await iterate_until(lambda: 3 in seen)
+    assert seen == [Terminated(other, "stopped"), 3]
+
+
 async def test_an_end_among_the_messages_is_dropped_by_unwatch(system: ActorSystem) -> None:
     seen: list[Any] = []
 
