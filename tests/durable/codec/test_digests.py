@@ -19,7 +19,7 @@ from pydantic import BaseModel, Field
 from holon_actors import flow, flows
 from holon_actors.flows import Err, Ok
 from holon_actors.flows.inputs import CallArguments
-from holon_actors.persistence.codec.digests import input_digest, value_digest
+from holon_actors.persistence.codec.digests import input_digest, request_digest, value_digest
 from holon_actors.persistence.codec.values import dump, load
 from tests.durable.stored_types import Currency, Line, Order, Point, Size, allow_all, random_value
 from tests.support.soak import runs
@@ -102,6 +102,19 @@ def test_values_that_only_look_alike_differ():
 )
 def test_values_with_the_same_content_have_the_same_digest(one, other):
     assert value_digest(one) == value_digest(other)
+
+
+def test_the_request_digest_of_an_iterable_model_has_its_fields_but_no_generated_one():
+    class Basket(BaseModel):
+        skus: list[str]
+        id: UUID = Field(default_factory=uuid4)
+
+        def __iter__(self):
+            return iter(self.skus)
+
+    digest = request_digest(Basket(skus=["tea"]))
+    assert request_digest(Basket(skus=["tea"])) == digest
+    assert request_digest(Basket(skus=["milk"])) != digest
 
 
 @pytest.mark.parametrize("make", [pd.DataFrame, pl.DataFrame, pa.table])
