@@ -8,17 +8,31 @@ from cronsim import CronSimError
 
 from holon_actors.errors import ConfigError
 from holon_actors.persistence.rows import Times
-from holon_actors.typed_values.setting_checks import invalid_setting, require
+from holon_actors.typed_values.setting_checks import check_one_of, invalid_setting, require
 
 # The characters of an expression. Even a list of all values of all fields has fewer.
 _CRON_MAX = 1_024
+# The store gets the five fields, because Holon 0.17.0 reads only those.
+_NICKNAMES = {
+    "@yearly": "0 0 1 1 *",
+    "@annually": "0 0 1 1 *",
+    "@monthly": "0 0 1 * *",
+    "@weekly": "0 0 * * 0",
+    "@daily": "0 0 * * *",
+    "@midnight": "0 0 * * *",
+    "@hourly": "0 * * * *",
+}
 
 
 def check_cron(call: str, cron: object, zone_name: str) -> Times:
     """Return the times of an expression. Raises `ConfigError`."""
     expected = 'minute, hour, day, month and weekday, such as "30 2 * * *"'
     require(f"{call}(cron)", cron, isinstance(cron, str), expected)
-    times = Times(" ".join(str(cron).split()), None, zone_name)
+    expression = " ".join(str(cron).split())
+    if expression.startswith("@"):
+        check_one_of(f"{call}(cron)", expression, tuple(_NICKNAMES))
+        expression = _NICKNAMES[expression]
+    times = Times(expression, None, zone_name)
     is_short = len(times.expression) <= _CRON_MAX
     require(f"{call}(cron)", cron, is_short, f"at most {_CRON_MAX:,} characters")
     try:

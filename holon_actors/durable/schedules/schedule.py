@@ -62,7 +62,8 @@ class Schedule:
             registers the flow, or needs one with that name in `flows`. A `@task` of Django stands
             for its name, and gets no arguments by default.
         cron: minute, hour, day, month and weekday, as in "30 2 * * *". With six fields, the first
-            is the second.
+            is the second. "@hourly", "@daily" or "@midnight", "@weekly", "@monthly", and "@yearly"
+            or "@annually" stand for the start of that period. A week starts on Sunday.
         every: an interval, instead of `cron`. It counts from 1970, so "1h" is each full hour.
         tz: the time zone of `cron` and of the default input, such as "Europe/Berlin". A fixed time
             of day that daylight saving skips runs at the transition, and one that it repeats runs

@@ -10,7 +10,7 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from holon_actors import ConfigError, DurableEngine, StoredActor, flows, handler
+from holon_actors import ConfigError, DurableEngine, Schedule, StoredActor, flows, handler
 from holon_actors.durable.admin import drop_messages
 from holon_actors.persistence.rows import EntityHead, Name, entity_layouts
 from holon_actors.persistence.rows.entity_layouts import PARKED_S
@@ -68,9 +68,27 @@ def test_a_monthly_reminder_follows_the_lengths_of_months_and_a_new_zone():
 
 
 @pytest.mark.parametrize(
+    ("nickname", "fields"),
+    [
+        ("@hourly", "0 * * * *"),
+        ("@daily", "0 0 * * *"),
+        ("@midnight", "0 0 * * *"),
+        ("@weekly", "0 0 * * 0"),
+        ("@monthly", "0 0 1 * *"),
+        ("@yearly", "0 0 1 1 *"),
+        (" @annually ", "0 0 1 1 *"),
+    ],
+)
+def test_a_nickname_is_stored_as_its_five_fields(nickname, fields):
+    assert make_cron_reminder("meeting", Club.meet(), nickname, "UTC").cron == [fields, "UTC"]
+    assert Schedule("report", nickname).expression == fields
+
+
+@pytest.mark.parametrize(
     ("options", "problem"),
     [
         ({"cron": "monthly"}, r"remind\(cron"),
+        ({"cron": "@reboot"}, r"remind\(cron.*@daily"),
         ({"cron": "0 0 30 2 *"}, r"remind\(cron"),
         ({"cron": "0 0 * * *", "tz": "Berlin"}, r"remind\(tz"),
         ({"cron": "0 0 * * *", "every": "1d"}, "without after="),
