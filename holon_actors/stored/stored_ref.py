@@ -232,7 +232,8 @@ class StoredRef(KeyRef, Generic[A_co]):
 
         Pass the header `Last-Event-ID` as `after`, or else the `last_event` of a snapshot. Each
         event has its number as its id, the name of its class as its type, and JSON as its data. A
-        plain value has no type. An idle stream has a comment every 15 seconds.
+        plain value has no type. The data has only the fields that the hints of the event's class
+        declare. An idle stream has a comment every 15 seconds.
 
         The event `gap` stands for events that were removed or cannot be encoded, and answers an id
         that the history has never had. Its data has the number of the `next` event.
