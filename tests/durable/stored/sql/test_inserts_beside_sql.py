@@ -1,6 +1,7 @@
 """Inserted rows beside an application's own locks, policies, types and migrations."""
 
 import asyncio
+import math
 import subprocess
 import sys
 from contextlib import closing, contextmanager
@@ -25,6 +26,7 @@ from tests.durable.stored.sql.accounts import (
     running,
 )
 from tests.durable.stored.sql.wallets import connect, run_sql
+from tests.examples.pages import blocks
 from tests.support.services.postgres import running_pgbouncer
 from tests.support.waiting import until
 
@@ -213,6 +215,60 @@ async def test_the_types_of_a_table_in_another_schema_convert_its_values(databas
         calls = [ask(ref, writer.write([["Billing.line", *row]])) for row in rows]
         assert await list_failures(calls) == {1: RowRefused, 2: RowRefused}
     assert run_sql(database, 'SELECT * FROM "Billing".line') == [("good", ["a,b"], "ok", 7)]
+
+
+@on_postgres
+async def test_a_column_of_integers_takes_a_whole_number_and_rounds_no_other(database):
+    run_sql(database, "CREATE DOMAIN units AS smallint; CREATE TABLE line (cents bigint, n units)")
+    writer = make_writer({"line": {"cents": Decimal, "n": float}})
+    whole_rows = [(Decimal("1999.00"), 2.0), (Decimal("-1E+3"), math.nan)]
+    other_rows = [(Decimal("0.5"), 1.0), (Decimal(1), 0.5), (Decimal("1E+30"), 1.0)]
+    async with running(database, writer) as engine:
+        ref = engine.ref(writer, "a")
+        for row in whole_rows:
+            await ask(ref, writer.write([["line", *row]]))
+        for row in other_rows:
+            with pytest.raises(RowRefused):
+                await ask(ref, writer.write([["line", *row]]))
+    assert run_sql(database, "SELECT * FROM line") == [(1999, 2), (-1000, None)]
+
+
+@on_postgres
+async def test_a_column_of_json_gets_a_number_or_a_bool_as_such(database):
+    run_sql(database, "CREATE TABLE line (n jsonb, flag json, rate jsonb, price jsonb)")
+    writer = make_writer({"line": {"n": int, "flag": bool, "rate": float, "price": Decimal}})
+    rows = [
+        ["line", 3, True, 0.5, Decimal("9.90")],
+        ["line", 0, False, math.nan, Decimal(0)],
+        ["line", -1, False, -math.inf, Decimal(0)],
+    ]
+    async with running(database, writer) as engine:
+        await ask(engine.ref(writer, "a"), writer.write(rows))
+    assert run_sql(database, "SELECT n::text, flag::text, rate::text, price::text FROM line") == [
+        ("3", "true", "0.5", '"9.90"'),
+        ("0", "false", None, '"0"'),
+        ("-1", "false", '"-Infinity"', '"0"'),
+    ]
+
+
+async def test_the_manuals_filter_for_alembic_excludes_just_the_tables_of_holon(store_url):
+    (recipe,) = [block.text for block in blocks() if "def include_name" in block.text]
+    namespace: dict[str, Any] = {}
+    exec(recipe, namespace)
+
+    class Meter(Account, columns=["total"]):
+        pass
+
+    await create_tables(store_url, LEDGER)
+    async with running(store_url, Meter) as engine:
+        await ask(engine.ref(Meter, "ada"), Meter.add())
+    query = "SELECT name FROM sqlite_master WHERE type = 'table'"
+    if "://" in store_url:
+        query = "SELECT tablename FROM pg_tables WHERE schemaname = current_schema"
+    tables = [name for (name,) in run_sql(store_url, query)]
+    assert len(tables) > 3
+    included = [name for name in tables if namespace["include_name"](name, "table", {})]
+    assert included == ["ledger"]
 
 
 DJANGO = """
