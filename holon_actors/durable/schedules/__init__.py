@@ -8,7 +8,7 @@ creates the job for one of its times. `planning.py` decides which times get a jo
 from typing import TYPE_CHECKING
 
 from holon_actors.durable.schedules.schedule import Schedule
-from holon_actors.durable.schedules.schedule_client import ScheduleClient, declare
+from holon_actors.durable.schedules.schedule_client import NamedFlow, ScheduleClient, declare
 from holon_actors.util.lazy_names import on_first_use
 
 if TYPE_CHECKING:
@@ -16,4 +16,4 @@ if TYPE_CHECKING:
 else:
     __getattr__, __dir__ = on_first_use(__name__)
 
-__all__ = ["Schedule", "ScheduleClient", "Scheduler", "StoredScheduler", "declare"]
+__all__ = ["NamedFlow", "Schedule", "ScheduleClient", "Scheduler", "StoredScheduler", "declare"]
