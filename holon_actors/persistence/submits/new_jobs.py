@@ -261,15 +261,25 @@ class NewJob(JobRows):
         """Set the job's times. Its timeout counts from the end of its delay."""
         submit_changes.schedule(self.head, now, delay_s, timeout_s)
 
-    def schedule_as(self, options: SubmitOptions, now: float, connection: StoreConnection) -> None:
-        """Set the job's times for a submit. A duration is never too short, even if clocks drift."""
+    def schedule_as(
+        self,
+        options: SubmitOptions,
+        now: float,
+        connection: StoreConnection,
+        *,
+        elapsed_s: float = 0.0,
+    ) -> None:
+        """Set the job's times for a submit. A duration is never too short, even if clocks drift.
+
+        `now` is the time of the submit. If that was stored earlier, `elapsed_s` have passed since.
+        """
         clock_now = self._start_of_durations(now, connection)
         if options.delay_from(clock_now):
             now = clock_now
         delay_s = self.ranked_delay(options, now, self)
         # Without a key, `now` is only an estimate of the store's time, and may be too early.
         if options.delay_s and self.head.key is None:
-            delay_s = max(connection.due_in(delay_s) - now, delay_s)
+            delay_s = max(connection.due_in(delay_s - elapsed_s) - now, delay_s)
         self.schedule(now, delay_s=delay_s, timeout_s=options.timeout_s)
         self.correct_deadline(connection)
 

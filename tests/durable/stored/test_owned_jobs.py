@@ -370,6 +370,31 @@ async def test_the_next_host_applies_what_a_crash_has_left_in_its_order(bank):
         assert await bank.ref(Office).ask(Office.read()) == [["approval", "done", "yes"]]
 
 
+@pytest.mark.parametrize("key", [None, "k"])
+@simulated
+async def test_a_crash_before_the_creation_of_a_job_postpones_neither_of_its_times(bank, key):
+    async with running(bank) as worker:
+        submitted_at = bank.sim.time()
+
+        async def wait_until(elapsed_s):
+            await asyncio.sleep(submitted_at + elapsed_s - bank.sim.time())
+
+        delivery = start_delivery(1, delay=100, key=key)
+        await commit_and_crash(
+            bank, delivery, start_approval("job", delay=10, timeout=100, key=key)
+        )
+        await asyncio.sleep(60)
+        await restart(bank)
+        await wait_until(99.9)
+        assert delivered == []
+        await wait_until(101)
+        assert delivered == [1]
+        await wait_until(109.9)
+        assert (await worker.describe("job")).info.status == "waiting"
+        await wait_until(112)
+        assert (await worker.describe("job")).info.status == "failed"
+
+
 @simulated
 async def test_a_plain_submit_follows_the_calls_that_its_key_finds_at_its_load(bank, monkeypatch):
     monkeypatch.setattr("holon_actors.stored.hosting.cleanup._LEFT_JOB_S", 10_000)
