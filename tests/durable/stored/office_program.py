@@ -9,8 +9,7 @@ from holon_actors import DurableEngine, StoredActor, flow, flows, handler
 from holon_actors.durable import JobUpdate
 from holon_actors.persistence.connection import connect
 from holon_actors.storage.addresses import store_at
-from holon_actors.stored.core import rows
-from holon_actors.stored.queries import dead_letters, entity_queries
+from holon_actors.stored.queries import entity_queries
 
 
 @flow(durable=True)
@@ -49,7 +48,7 @@ async def run(step: str, address: str) -> None:
     connection = connect(store_at(address))
 
     async def read_state():
-        """This does not load the key, which would end the parking of its reminder."""
+        """This does not load the key, so the host has to find its reminder by itself."""
         return (await entity_queries.describe_entity(connection, "Office", "ada")).state
 
     async def has_ticked(count):
@@ -59,19 +58,14 @@ async def run(step: str, address: str) -> None:
         return (await read_state())["results"]
 
     before = await read_state()
-    rows.RETRY_DELAYS_S = ()
     async with DurableEngine(address, [approve], entities=[Office]) as engine:
         if step == "begin":
             await engine.ref(Office, "ada").ask(Office.begin(), timeout=50)
-        elif step == "roll back":
-            await engine.send_event("job", "go", "yes")
-            await wait_until(lambda: dead_letters.list_dead_letters(connection))
-            await wait_until(lambda: has_ticked(1))
         else:
+            if step == "roll back":
+                await engine.send_event("job", "go", "yes")
+                await wait_until(has_heard)
             await wait_until(lambda: has_ticked(2))
-            (letter,) = await dead_letters.list_dead_letters(connection)
-            await dead_letters.replay_dead_letters(connection, [letter.id])
-            await wait_until(has_heard)
     sys.stdout.write(json.dumps(await read_state()))
 
 

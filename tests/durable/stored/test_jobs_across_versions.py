@@ -15,8 +15,7 @@ def test_an_update_and_a_cron_reminder_go_on_after_a_rollback(tmp_path, previous
     def run(release, step):
         return json.loads(release.run(office_program.__name__, step, str(tmp_path / "office.db")))
 
-    first = run(THIS_VERSION, "begin")
-    # The class has no `receive`, so the old host makes a dead letter of the update.
-    old = run(previous_release, "roll back")
-    assert old == {"results": [], "tick_count": first["tick_count"] + 1}
+    run(THIS_VERSION, "begin")
+    # Each of the further steps waits for two runs of the reminder.
+    assert run(previous_release, "roll back")["results"] == ["yes"]
     assert run(THIS_VERSION, "upgrade")["results"] == ["yes"]
