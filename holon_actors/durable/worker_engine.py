@@ -31,7 +31,7 @@ class WorkerEngine:
             registry.add_imported(flow)
 
     def prepare_at_start(self) -> None:
-        """Have the resources of the flows opened before any job runs."""
+        """Have the resources of the flows opened, and their checks built, before any job runs."""
         self.engine._prepares = True
 
     def limit_jobs(self, max_jobs: int | None) -> None:
