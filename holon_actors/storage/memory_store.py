@@ -34,7 +34,7 @@ class Table:
 
     def commit(self, writes: Sequence[Write]) -> list[bool]:
         """See `Store.commit`."""
-        held = [self._holds(write) for write in writes]
+        held = [self.holds(write) for write in writes]
         applied = with_joined(compress(writes, held))
         guarded = {write.key for write in writes}
         for write in applied:
@@ -50,14 +50,20 @@ class Table:
                 self._set(key, write.stamp, value)
         return held
 
-    def _holds(self, write: Write) -> bool:
+    def get_stamp(self, key: bytes) -> int:
+        """Return the stamp of a row, or `ABSENT`."""
+        row = self.rows.get(key)
+        return ABSENT if row is None else row.stamp
+
+    def holds(self, write: Write) -> bool:
+        """Return whether a commit would apply a write now."""
         if write.requires and not all(key in self.rows for key in write.requires):
             return False
         if write.permit and write.permit not in self.rows:
             return False
         row = self.rows.get(write.key)
         stamp = ABSENT if row is None else row.stamp
-        return write.expected == stamp and all(map(self._holds, write.joined))
+        return write.expected == stamp and all(map(self.holds, write.joined))
 
     def _positions(self, key_range: Range) -> range:
         """Return the indexes in `_keys` of the rows in a range, in the range's order."""

@@ -326,9 +326,12 @@ class Simulation:
         """
         return self._running.disk(node)
 
-    def store(self) -> SimStore:
+    def store(self, *, sql: bool = False) -> SimStore:
         """Return the store of the simulation, for `DurableEngine(sim.store())`. It is the same for
         all nodes, and survives their crashes. For partitions it is a node named "store".
+
+        With `sql=True`, it also has the [SQL tables](../simulation.md#sql-tables) of stored actors.
+        The first call decides that, and a later one raises `ConfigError` if it is too late.
 
         Its clock is never skewed. A `FaultPlan` can cause the faults `store_delay`, `store_loss`,
         `store_late` and `store_no_response`, and the random plans of `swarm()` draw on all four. To
@@ -341,11 +344,16 @@ class Simulation:
         """
         session = self._running
         if session.store is not None:
+            if sql and type(session.store) is SimStore:
+                raise ConfigError(
+                    "store(sql=True): the store exists without tables; give sql=True to the first"
+                    " call of sim.store"
+                )
             return session.store
         if isinstance(self._given_faults, Swarm) and self.faults is not None:
             stream = self._choices.stream("plan")
             self.faults = self._given_faults._draw_for_store(self.faults, stream)
-        return session.add_store(self.faults)
+        return session.add_store(self.faults, has_sql=sql)
 
     async def calm(self) -> None:
         """Heal all faults: stop the fault plan, heal the network, make the disks and the store

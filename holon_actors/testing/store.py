@@ -1,4 +1,4 @@
-"""The simulated store of durable flows.
+"""The simulated store of durable flows and stored actors.
 
 An operation is a request from the calling node to the node "store", and a response. Both are timers
 that belong to no node, so a commit that is on its way is applied also if its caller has crashed.
@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from itertools import compress
 from typing import Any
 
+from holon_actors.errors import ConfigError
 from holon_actors.storage.memory_store import Table
 from holon_actors.storage.store import Range, Snapshot, StoreFailure, Write, with_joined
 from holon_actors.testing._choices.chance import S, chance
@@ -33,7 +34,8 @@ _LATE = Exponential(2.0)  # from the failure of a late commit to its arrival
 _USUAL_DELAY = StoreProfile().delay
 
 
-def _name_of(life: Life | None) -> str:
+def name_node(life: Life | None) -> str:
+    """Return the name under which some code calls the store."""
     return "scenario" if life is None else life.node
 
 
@@ -56,6 +58,8 @@ class SimStore:
         name: "store".
         profile: Its delays and faults. A scenario may replace it at any time.
         table: Its rows, which a test can read without delays or faults.
+        read_count: How many reads the nodes have sent to it.
+        commit_count: How many commits the nodes have sent to it. One commit can have many writes.
     """
 
     name = "store"
@@ -70,13 +74,30 @@ class SimStore:
     ) -> None:
         self.profile = profile
         self.table = Table()
+        self.read_count = 0
+        self.commit_count = 0
         self._loop = loop
         self._timing = Timing(loop)
         self._stream = stream
         self._network = network
         self._listeners: dict[Callable[[int], None], Life | None] = {}
-        # Called with each write that is applied, and the node that has sent it.
-        self._on_write: Callable[[str, Write], None] = lambda node, write: None
+        self._watchers: list[Callable[[str, Sequence[Write]], object]] = []
+
+    def sql(self, statements: str, *parameters: object) -> list[tuple[Any, ...]]:
+        """Run statements of SQLite on the store's tables, and return the rows of the last one.
+
+        The call takes no time, and has no faults. `parameters` are the values for each `?`. Raises
+        the errors of `sqlite3`, and `ConfigError` unless the store is from `sim.store(sql=True)`.
+        """
+        raise ConfigError("sql: this store has no tables; create it with sim.store(sql=True)")
+
+    def watch(self, callback: Callable[[str, Sequence[Write]], object]) -> None:
+        """Call `callback(node, writes)` right after each commit, before any node learns of it.
+
+        It gets the name of the committing node, and the writes that were applied. An error of the
+        callback fails the run, so it can assert what has to be true of each commit.
+        """
+        self._watchers.append(callback)
 
     async def read(self, ranges: Sequence[Range], counted: Sequence[Range] = ()) -> Snapshot:
         """Return the store's time and rows. Raises `StoreFailure`."""
@@ -87,6 +108,7 @@ class SimStore:
         # The read happens later, and the caller may change its lists meanwhile.
         ranges = tuple(ranges)
         counted = tuple(counted)
+        self.read_count += 1
         snapshot: Snapshot = await self._call("read", run)
         return snapshot
 
@@ -95,14 +117,16 @@ class SimStore:
         after which the writes may have been applied, or may still be.
         """
         batch = tuple(writes)
-        node = _name_of(NODE.get())
+        node = name_node(NODE.get())
+        self.commit_count += 1
         applied: list[bool] = await self._call("commit", lambda: self._commit(node, batch))
         return applied
 
     def _commit(self, node: str, writes: Sequence[Write]) -> list[bool]:
         applied = self.table.commit(writes)
-        for write in with_joined(compress(writes, applied)):
-            self._on_write(node, write)
+        applied_writes = with_joined(compress(writes, applied))
+        for watcher in self._watchers:
+            watcher(node, applied_writes)
         return applied
 
     def close(self) -> None:
@@ -123,10 +147,10 @@ class SimStore:
         """Wake the engines and clients. A notification is lost, late or repeated three times as
         often as an operation is lost, late or without a response.
         """
-        sender = _name_of(NODE.get())
+        sender = name_node(NODE.get())
         profile = self.profile
         for callback, life in tuple(self._listeners.items()):
-            node = _name_of(life)
+            node = name_node(life)
             if life is not None and life.state is CRASHED:
                 del self._listeners[callback]
                 continue
@@ -148,7 +172,7 @@ class SimStore:
     def _is_reachable(self, life: Life | None) -> bool:
         """Return whether the calls of a node are sure to succeed, and soon."""
         profile = self.profile
-        node = _name_of(life)
+        node = name_node(life)
         if profile.loss or profile.late or profile.no_response or profile.delay != _USUAL_DELAY:
             return False
         routes = self._network._route(node, self.name), self._network._route(self.name, node)
@@ -159,7 +183,7 @@ class SimStore:
 
     async def _call(self, kind: str, run: Callable[[], Any]) -> Any:
         """Send a request, with the faults of the profile, and wait for its response."""
-        node = _name_of(NODE.get())
+        node = name_node(NODE.get())
         call = _StoreCall(node, kind, run, self._loop.create_future(), self._timing.now_ns)
         if self._is_cut(node, self.name):
             self._lose(call, "cut off")

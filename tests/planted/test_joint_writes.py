@@ -33,7 +33,7 @@ begin_step = Transactions.begin_step
 end_write = StoredKey._end_write
 find_postponement = ShareRun._find_postponement
 handle = Instance.handle
-holds = Table._holds
+holds = Table.holds
 init_guest = Guest.__init__
 judge = leading.judge
 judge_failure = ShareRun._judge_failure
@@ -157,7 +157,7 @@ BUGS = {
 # Each of these has its patch, and the race that finds it.
 RARE_BUGS = {
     "only the first guard counts": (
-        (Table, "_holds", check_only_the_first_guard),
+        (Table, "holds", check_only_the_first_guard),
         races.a_commit_comes_after_the_fence,
     ),
     "a doubt ends without a fence": (

@@ -14,12 +14,13 @@ from __future__ import annotations
 import random
 import sys
 import threading
-from collections.abc import Coroutine, Iterator
+from collections.abc import Coroutine, Iterator, Sequence
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holon_actors.actors.system import ActorSystem
 from holon_actors.storage.memory_store import MemoryStore
+from holon_actors.storage.store import Write
 from holon_actors.testing._choices.tape import Choices
 from holon_actors.testing._kernel.platform import SimPlatform
 from holon_actors.testing._kernel.recording import RunRecorder
@@ -137,21 +138,30 @@ class SimulationRun:
             self._disks[node] = disk
         return disk
 
-    def add_store(self, faults: FaultPlan | None) -> SimStore:
+    def add_store(self, faults: FaultPlan | None, *, has_sql: bool) -> SimStore:
         """Create the store, and let the network faults of the plan reach it."""
         profile = StoreProfile() if faults is None or self._is_calm else faults.store_profile()
-        self.store = SimStore(self.loop, self.choices.stream("disk"), self.network, profile)
-        self.store._on_write = self._durable_notes.note_write
+        store_class = SimStore
+        if has_sql:
+            from holon_actors.testing._run import sql_store  # noqa: PLC0415  # imports SQLite
+
+            store_class = sql_store.SimSqlStore
+        self.store = store_class(self.loop, self.choices.stream("disk"), self.network, profile)
+        self.store.watch(self._note_commit)
         if self._nemesis is not None:
             self._nemesis.servers.append(self.store.name)
         return self.store
+
+    def _note_commit(self, node: str, writes: Sequence[Write]) -> None:
+        for write in writes:
+            self._durable_notes.note_write(node, write)
 
     def _idlers_of(self, store: object) -> Idlers | None:
         """Return what skips the idle polls of a store's engines, or None for a real store."""
         from holon_actors.testing._run.idlers import Idlers  # noqa: PLC0415  # imports `durable`
 
         loop = self.loop
-        if type(store) is not SimStore and type(store) is not MemoryStore:
+        if not isinstance(store, SimStore) and type(store) is not MemoryStore:
             return None
         if store not in loop.idlers:
             # A store in memory has the clock of its caller, which may differ between nodes.

@@ -80,7 +80,7 @@ def test_each_call_is_applied_once_and_in_its_order():
 
 @pytest.mark.slow
 def test_a_store_that_ignores_the_required_rows_is_found(monkeypatch):
-    holds = Table._holds
-    monkeypatch.setattr(Table, "_holds", lambda table, w: holds(table, w._replace(requires=())))
+    holds = Table.holds
+    monkeypatch.setattr(Table, "holds", lambda table, w: holds(table, w._replace(requires=())))
     with pytest.raises(SimulationFailure):
         explore(random_transactions, seeds=30, shrink_s=0, check_determinism=False)

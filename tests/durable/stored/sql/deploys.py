@@ -1,16 +1,14 @@
-"""Seeded writes, deletes, deploys, rollbacks, drops and kills, on a real SQLite file.
+"""Seeded writes, deletes, deploys, rollbacks, drops and kills, with real SQL tables.
 
 At each commit, each column that a query can name equals the stored states. In the end, all columns
 of the last release are complete.
 """
 
 import asyncio
-import tempfile
-from contextlib import closing, suppress
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import cache
 from itertools import count
-from pathlib import Path
 from unittest import mock
 
 from holon_actors import ActorError, ConfigError, StoredActor
@@ -24,7 +22,6 @@ from holon_actors.stored.states.class_codecs import make_codec
 from holon_actors.testing import Constant, Simulation, StoreProfile
 from holon_actors.testing.delays import Exponential
 from tests.durable.stored.fleet import pick
-from tests.durable.stored.sql.sqlite_simulation import SqliteRows
 
 TABLE = "holon_state_wallet"
 KEYS = [f"w{number}" for number in range(8)]
@@ -82,9 +79,9 @@ def _load(release, version, data):
 class Deploys:
     """The hosts of one run. Each calls the keys, until it ends."""
 
-    def __init__(self, sim, rows, releases, messages):
+    def __init__(self, sim, releases, messages):
         self.sim = sim
-        self.rows = rows
+        self.store = sim.store(sql=True)
         self.releases = releases
         self.messages = messages
         self.running = {}  # The systems of the hosts, by their names.
@@ -94,7 +91,9 @@ class Deploys:
         self._numbers = count()
         self._usual = StoreProfile(delay=self.pick(Constant(0.03), Exponential(0.06)))
         sim.store().profile = self._usual
-        rows.on_change = self._check
+        self.store.watch(self._check)
+        self._query = self.store.query
+        self.store.query = self._query_and_check
 
     def pick(self, *options):
         return pick(self.sim, "deploys", options)
@@ -102,12 +101,23 @@ class Deploys:
     # --- the promise ---
 
     def list_complete(self):
-        names = self.rows.user.execute("SELECT name FROM pragma_table_info(?)", (TABLE,))
+        names = self.store.sql("SELECT name FROM pragma_table_info(?)", TABLE)
         return [name for (name,) in names if not name.startswith("holon_")]
 
     def _read_heads(self):
-        (heads,) = self.rows.read(0, [entity_layouts.select_heads("Wallet", "", None)], []).rows
+        all_heads = entity_layouts.select_heads("Wallet", "", None)
+        (heads,) = self.store.table.read(0, [all_heads], []).rows
         return heads
+
+    async def _query_and_check(self, run):
+        """Check after each query too, as a query gives a column its name."""
+
+        def run_and_check(queries):
+            result = run(queries)
+            self._check(None, [])
+            return result
+
+        return await self._query(run_and_check)
 
     def _check(self, node, writes):
         if any(write.permit for write in writes):
@@ -121,7 +131,7 @@ class Deploys:
                 state = _load(self._reader, head.version, head.state)
                 expected.append((head.key, *[getattr(state, name) for name in columns[1:]]))
         query = f"SELECT {', '.join(columns)} FROM {TABLE}"
-        wrong = set(self.rows.user.execute(query)).symmetric_difference(expected)
+        wrong = set(self.store.sql(query)).symmetric_difference(expected)
         if wrong:
             self.problems.append(f"at {self.sim.time():.3f} s, {columns} are wrong: {wrong}")
 
@@ -207,16 +217,16 @@ class Deploys:
         await self.deploy(self.releases[-1])
         exists = "SELECT 1 FROM sqlite_master WHERE name = 'holon_filling_wallet'"
         for _ in range(50):
-            if not self.rows.user.execute(exists).fetchall():
+            if not self.store.sql(exists):
                 return
-            if self.rows.user.execute("SELECT 1 FROM holon_filling_wallet").fetchall():
+            if self.store.sql("SELECT 1 FROM holon_filling_wallet"):
                 return
             await asyncio.sleep(0.1)
 
     def drop(self, column):
         if column in self.list_complete():
             drop_column = f"ALTER TABLE {TABLE} DROP COLUMN {column}"
-            self.rows.user.execute(f"DROP TABLE {TABLE}" if column == "key" else drop_column)
+            self.store.sql(f"DROP TABLE {TABLE}" if column == "key" else drop_column)
 
     async def _run_commands(self):
         """Change the versions of heads as an operator's command does, which writes no row."""
@@ -224,7 +234,7 @@ class Deploys:
         for _ in range(60):
             head = self.pick(*self._read_heads())
             stamp = entity_layouts.make_command_version(head.stamp, new_version())
-            self.rows.commit([Write(head.key, head.stamp, stamp, head.value)])
+            self.store.table.commit([Write(head.key, head.stamp, stamp, head.value)])
             await asyncio.sleep(0.05)
 
     async def finish(self):
@@ -234,8 +244,8 @@ class Deploys:
             for name in list(self.running):
                 await self.end_host(name, is_killed=True)
             await asyncio.sleep(15)  # The commits that are on their way arrive.
-            self.rows.user.execute(f"DROP TABLE IF EXISTS {TABLE}")
-            self.rows.user.execute("DROP TABLE IF EXISTS holon_filling_wallet")
+            self.store.sql(f"DROP TABLE IF EXISTS {TABLE}")
+            self.store.sql("DROP TABLE IF EXISTS holon_filling_wallet")
             self.add_host(release)
         else:
             await self.deploy(release)
@@ -250,9 +260,8 @@ def check_seed(seed, events=EVENTS, releases=None, messages=MESSAGES, poll_s=1):
     """Run a deploy, and four of some events. Raises `AssertionError`."""
 
     async def scenario(sim):
-        rows.serve(sim.store())
         chosen = releases or [*RELEASES][: pick(sim, "releases", (3, 3, 4))]
-        deploys = Deploys(sim, rows, chosen, messages)
+        deploys = Deploys(sim, chosen, messages)
         await deploys.create_keys()
         for event in ["deploy", *[deploys.pick(*events) for _ in range(4)]]:
             await deploys.inject(event)
@@ -262,8 +271,6 @@ def check_seed(seed, events=EVENTS, releases=None, messages=MESSAGES, poll_s=1):
         assert not deploys.problems, deploys.problems[0]
 
     with (
-        tempfile.TemporaryDirectory() as folder,
-        closing(SqliteRows(Path(folder, "store.db"))) as rows,
         mock.patch.object(inspector, "PAGE_KEYS", 1),
         mock.patch.object(keeper, "_POLL_S", poll_s),
     ):

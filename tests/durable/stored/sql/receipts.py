@@ -1,4 +1,4 @@
-"""Seeded calls of each kind that insert rows, under all faults of a `Fleet`, on a real SQLite file.
+"""Seeded calls of each kind that insert rows, under all faults of a `Fleet`, with real SQL tables.
 
 - After each commit, each key has one row for each change of its state, and no other.
 - A confirmed call has its rows once, and a refused or undone one has none.
@@ -7,18 +7,14 @@
 
 import asyncio
 import logging
-import tempfile
-from contextlib import closing
 from dataclasses import dataclass
 from itertools import count
-from pathlib import Path
 
 from holon_actors import Rejected, RowRefused, StoredActor, handler, transact
 from holon_actors.persistence.rows import EntityHead, Name
 from holon_actors.stored.states.stored_fields import fields_and_notes
 from holon_actors.testing import Simulation
 from tests.durable.stored.fleet import EXPECTED_ERRORS, FAULTS, Fleet, pick
-from tests.durable.stored.sql.sqlite_simulation import SqliteRows
 
 KEYS = ("a", "b", "c")
 KINDS = ("ask", "ask with id", "async ask", "early reply", "send", "transaction", "no row")
@@ -82,17 +78,17 @@ def _is_no_refusal(record):
 
 
 class Receipts:
-    def __init__(self, fleet, rows, kinds):
+    def __init__(self, fleet, kinds):
         self.fleet = fleet
         self.sim = fleet.sim
         self.calls = []
-        self._rows = rows
+        self._store = fleet.sim.store()
         self._kinds = kinds
         self._numbers = count()
 
     async def run(self):
         fleet = self.fleet
-        self._rows.on_change = self._check_numbers
+        self._store.watch(self._check_numbers)
         if fleet.faults:  # After a commit without an answer, a refusal is nobody's answer.
             logger = logging.getLogger("holon_actors.durable")
             logger.filters.insert(0, _is_no_refusal)
@@ -100,7 +96,7 @@ class Receipts:
         await fleet.start([Till])
         await asyncio.gather(fleet.disturb(), self._call_in_crowds(), self._call_in_crowds())
         await asyncio.sleep(60)
-        stored = dict(self._rows.user.execute("SELECT call, count(*) FROM receipts GROUP BY 1"))
+        stored = dict(self._store.sql("SELECT call, count(*) FROM receipts GROUP BY 1"))
         for call in self.calls:
             allowed = {call.row_count, 0} if call.may_be_stored else {0}
             if call.is_confirmed:
@@ -116,7 +112,7 @@ class Receipts:
             state = b"" if row is None else EntityHead.of(row.value).state
             sold = fields_and_notes(state)[0]["count"].stored if state else 0
             query = "SELECT number FROM receipts WHERE till = ? ORDER BY rowid"
-            numbers = [number for (number,) in self._rows.user.execute(query, (key,))]
+            numbers = [number for (number,) in self._store.sql(query, key)]
             is_right = numbers == [*range(1, sold + 1)]
             self.fleet.require(is_right, f"the rows are wrong: {key} has {sold} and {numbers}")
 
@@ -173,14 +169,9 @@ def check_seed(seed, faults=FAULTS, kinds=KINDS):
     """Run some kinds of calls during some faults. Raises `AssertionError`."""
 
     async def scenario(sim):
-        rows.serve(sim.store())
+        sim.store(sql=True).sql(TABLE)
         with Fleet(sim, faults) as fleet:
-            await Receipts(fleet, rows, kinds).run()
+            await Receipts(fleet, kinds).run()
             fleet.check()
 
-    with (
-        tempfile.TemporaryDirectory() as folder,
-        closing(SqliteRows(Path(folder, "store.db"))) as rows,
-    ):
-        rows.user.executescript(TABLE)
-        Simulation(seed=seed, steps_max=10**7).run(scenario)
+    Simulation(seed=seed, steps_max=10**7).run(scenario)
