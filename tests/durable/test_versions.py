@@ -139,7 +139,8 @@ async def test_an_entity_is_replaced_one_host_at_a_time_and_rolled_back(old, sto
 async def test_an_engine_does_not_start_beside_a_worker_that_is_too_old(refused_release, store_url):
     too_old = OldCommands(refused_release, store_url)
     async with too_old.worker():
-        with pytest.raises(ConfigError, match=f"runs Holon {too_old.version} .* stop or upgrade"):
+        # With entities, 0.16.0 states another version in front of its true one.
+        with pytest.raises(ConfigError, match=f"runs Holon .*{too_old.version}.* stop or upgrade"):
             await new_engine(store_url).start()
 
 
