@@ -6,12 +6,17 @@
 #   make test     ARGS=--random-order          shuffle the tests
 #   make test-services SERVICE=kafka           only the tests that need this service
 #   make test-all HOLON_FULL=1                 also further seeds, old releases and matrices
+#   make test-near BASE=main                   the tests near the changes of a branch, and not only uncommitted ones
 #   make soak     SOAK=5                       five times the full number of seeds
 
 SHELL := /bin/sh
 VENV ?= .venv
 ARGS ?=
-WORKERS ?= 2
+BASE ?= HEAD
+# With HOLON_FULL, many tests need a whole core, and would meet their time limits on a shared one.
+CORES = $(shell nproc 2>/dev/null || getconf _NPROCESSORS_ONLN)
+limit_workers = $(if $(HOLON_FULL),$(shell echo $$(($(1) < $(CORES) ? $(1) : $(CORES)))),$(1))
+WORKERS ?= $(call limit_workers,2)
 BIN := $(VENV)/bin
 SOAK ?= 50
 SERVICE ?=
@@ -23,7 +28,7 @@ PIP := $(BIN)/python -m pip --disable-pip-version-check --quiet
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help demo services test test-system test-services test-all soak check format lint types imports
+.PHONY: help demo services test test-system test-services test-all test-near soak check format lint types imports
 .PHONY: docs snippets names reference pages pictures lock bench figures clean
 
 help: ## list the targets
@@ -36,8 +41,8 @@ test: $(VENV)/.installed-dev ## run the quick tests: one process, virtual time
 	$(PYTEST) --tier quick $(ARGS)
 
 # These tests spend much of their time waiting, so more of them run at once.
-test-system: WORKERS = 3
-test-services: WORKERS = 4
+test-system: WORKERS = $(call limit_workers,3)
+test-services: WORKERS = $(call limit_workers,4)
 
 test-system: $(VENV)/.installed-dev ## run the tests with processes, sockets and real time
 	$(PYTEST) --tier system --timeout 400 $(ARGS)
@@ -53,6 +58,11 @@ ifneq ($(filter backends,$(or $(SERVICE),backends)),)
 endif
 
 test-all: test test-system test-services ## run all three tiers
+
+test-near: $(VENV)/.installed-dev ## run all tests of the files that import a changed module directly
+	@files="$$($(BIN)/python -m tests.support.near_tests $(BASE))" || exit; \
+	if [ -z "$$files" ]; then echo "no test file is near the changes since $(BASE)"; exit; fi; \
+	HOLON_FULL=1 $(PYTEST) --timeout 400 $$files $(ARGS)
 
 soak: $(VENV)/.installed-dev ## run the seeded tests with SOAK=50 times the full number of seeds, for hours
 	HOLON_SOAK=$(SOAK) $(PYTEST) --timeout 7200 --seeded $(ARGS)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from pathlib import Path
 
 import pytest
 
@@ -10,13 +11,24 @@ _SHOWN = 15
 
 
 class SlowestFiles:
-    """A plugin of pytest. A test's time includes that of the fixtures which it is first to use."""
+    """A plugin of pytest. A test's time includes that of the fixtures which it is first to use.
 
-    def __init__(self) -> None:
+    The times of all files are appended to `times_file`, if there is one.
+    """
+
+    def __init__(self, times_file: Path | None) -> None:
+        self._times_file = times_file
         self._seconds_by_file: Counter[str] = Counter()
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         self._seconds_by_file[report.nodeid.partition("::")[0]] += report.duration
+
+    def pytest_sessionfinish(self) -> None:
+        if self._times_file is None:
+            return
+        with self._times_file.open("a") as output:
+            for file, seconds in self._seconds_by_file.items():
+                output.write(f"{seconds:7.1f} s  {file}\n")
 
     def pytest_terminal_summary(self, terminalreporter: pytest.TerminalReporter) -> None:
         seconds_by_file = self._seconds_by_file

@@ -76,6 +76,11 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         help="with --tier services: run only the tests that need this service (repeatable)",
     )
     parser.addoption(
+        "--may-be-empty",
+        action="store_true",
+        help="pass if the given paths have no test of the tier",
+    )
+    parser.addoption(
         "--seeded",
         action="store_true",
         help="run only the files whose number of seeds or examples HOLON_SOAK changes",
@@ -85,11 +90,22 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     if config.option.service and config.option.tier != "services":
         raise pytest.UsageError("--service needs --tier services")
-    config.pluginmanager.register(SlowestFiles())
+    config.pluginmanager.register(SlowestFiles(_find_times_file(config)))
     _watch(subprocess.Popen, "_execute_child", _of_process)
     _watch(socket.socket, "bind", _of_socket)
     _watch(zmq.Socket, "bind", lambda _, url: _PORT if str(url).startswith("tcp:") else None)
     os.register_at_fork(before=lambda: _used.add(_PROCESS))
+
+
+def _find_times_file(config: pytest.Config) -> Path | None:
+    """Return the file of HOLON_TIMES, unless this is a worker, whose controller has all times."""
+    name = os.environ.get("HOLON_TIMES")
+    return Path(name) if name and not hasattr(config, "workerinput") else None
+
+
+def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
+    if session.config.option.may_be_empty and exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED:
+        session.exitstatus = pytest.ExitCode.OK
 
 
 # --- selection ---
