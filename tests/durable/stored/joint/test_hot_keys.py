@@ -18,8 +18,10 @@ from holon_actors import (
     transact,
 )
 from holon_actors.actors.errors import HandlerCancelled
+from holon_actors.actors.keyed.stored_messages import Transact
 from holon_actors.durable import DurableEngine, KeyReused
 from holon_actors.stored.core import batches
+from holon_actors.stored.core.joint import Vote
 from holon_actors.stored.joint import claim
 from holon_actors.testing import Constant, StoreProfile
 from holon_actors.viz import metrics_registry
@@ -347,3 +349,10 @@ async def test_a_graceful_stop_answers_the_transactions_that_its_host_leads(bank
     await hosts[0].shutdown()
     await asyncio.gather(*calls)
     assert await bank.read_cents(Shop, "shop") == 140
+
+
+@simulated
+async def test_a_whole_transaction_that_arrives_as_a_probe_does_not_count_as_committed(bank):
+    await open_shop(bank)
+    vote = Vote(*await bank.ref(Shop, "shop").ask(Transact([["Shop", "shop", []]])))
+    assert "only in batches" in vote.obstacle
