@@ -3,6 +3,8 @@
 import pytest
 
 from holon_actors.stored.core import joint
+from holon_actors.stored.core.authors import Authors
+from holon_actors.stored.core.kept import KeptMessages
 from holon_actors.stored.sql.inserting import InsertingInstance
 from holon_actors.stored.writes.new_effects import Effects
 from tests.durable.stored.sql.receipts import check_seed
@@ -29,7 +31,7 @@ def returns(value):
 
 
 TRANSACTIONS = ["transaction"]
-ASKS = ["ask", "no row"]
+ASKS = ["ask", "async ask", "no row"]
 BUGS = {
     "an undo keeps its rows": (Effects, "restore", keeps_undone_rows, TRANSACTIONS, WRONG_ROWS),
     "a leader drops a peer's rows": (
@@ -40,13 +42,8 @@ BUGS = {
         WRONG_ROWS,
     ),
     "an ask passes an insert": (InsertingInstance, "_must_wait", returns(False), ASKS, WRONG_ERROR),
-    "an insert joins an ask": (
-        InsertingInstance,
-        "_has_early_insert",
-        returns(False),
-        ASKS,
-        WRONG_ERROR,
-    ),
+    "an insert joins an ask": (Authors, "blocks_insert", returns(False), ASKS, WRONG_ERROR),
+    "no ask runs again": (KeptMessages, "withdraw_all", returns([]), ASKS, WRONG_ERROR),
 }
 
 

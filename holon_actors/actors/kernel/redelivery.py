@@ -9,7 +9,7 @@ from holon_actors.actors.kernel.mailbox import (
     is_own_message,
     opened,
 )
-from holon_actors.actors.kernel.signals import Drained
+from holon_actors.actors.kernel.signals import Drained, Signal
 
 
 def peek_unread_messages(cell: Cell, count_max: int) -> list[Any]:
@@ -27,6 +27,12 @@ def take_unread_messages(cell: Cell, *, only_before_drain: bool) -> list[Any]:
         count = next((at for at, item in enumerate(copy_of(queue)) if is_drain_marker(item)), 0)
     items = [queue.popleft() for _ in range(count)]
     return [item for item in items if not is_marker(item) and not is_own_message(item)]
+
+
+def take_stashed_messages(cell: Cell) -> list[Any]:
+    """Like `take_unread_messages`, for the stash."""
+    items = [item for item in cell.take_stash() if not is_own_message(item)]
+    return [item for item in items if not isinstance(opened(item)[0], Signal)]
 
 
 def is_drain_marker(item: Any) -> bool:

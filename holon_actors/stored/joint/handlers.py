@@ -1,26 +1,21 @@
 """Checks the handlers of a transaction. Other keys are held meanwhile, so none may wait."""
 
 from collections.abc import Coroutine
-from inspect import iscoroutinefunction
 from typing import Any
 
 from holon_actors.actors.errors import MessageUnhandled
 from holon_actors.actors.kernel.actor import Actor
-from holon_actors.actors.kernel.handlers import find_route, is_declared_error
+from holon_actors.actors.kernel.handlers import is_declared_error
 from holon_actors.actors.keyed.stored_messages import Transact
 from holon_actors.errors import ConfigError
 from holon_actors.persistence.codec import values
 from holon_actors.persistence.rows import Name, Seeds
+from holon_actors.stored.handler_checks import may_wait
 
 
 def refuse_waiting_handler(cls: type[Actor], message: object) -> ConfigError | None:
     """Return the error for a message whose handler could wait, or None."""
-    route, _ = find_route(cls._holon_routes, message)
-    if route is None:
-        may_wait = iscoroutinefunction(cls.receive)
-    else:
-        may_wait = bool(route.is_async or route.concurrent or route.is_stream)
-    return _explain_waiting(message) if may_wait else None
+    return _explain_waiting(message) if may_wait(cls, message) else None
 
 
 def _explain_waiting(message: object) -> ConfigError:

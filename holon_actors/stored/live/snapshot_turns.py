@@ -9,14 +9,14 @@ from __future__ import annotations
 
 from collections.abc import Coroutine
 from functools import partial
-from inspect import isawaitable, iscoroutinefunction
+from inspect import isawaitable
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.kernel.cells.behaviours import Handler
-from holon_actors.actors.kernel.handlers import find_route
 from holon_actors.actors.keyed.stored_messages import FeedPage, TakeSnapshot
 from holon_actors.errors import Rejected
 from holon_actors.persistence.codec import dump_error, values
+from holon_actors.stored.handler_checks import may_wait
 from holon_actors.stored.inbox.messages import load_ask
 from holon_actors.stored.turns.instance import Instance
 
@@ -31,9 +31,10 @@ def run_snapshot(instance: Instance, handler: Handler, request: TakeSnapshot, re
         return FeedPage(0, 0, [])
     try:
         message = load_ask(request.data, type(instance.actor))
-        _check_is_plain(instance, message)
     except Exception as error:  # noqa: BLE001  # Decoding runs the user's constructors.
         return [dump_error(error)]
+    if may_wait(type(instance.actor), message):
+        return [dump_error(_explain_waiting(message))]
     call = partial(_call, instance, feed, handler, request)
     try:
         # A subclass has already done its part for this turn.
@@ -41,17 +42,6 @@ def run_snapshot(instance: Instance, handler: Handler, request: TakeSnapshot, re
     except BaseException:
         instance.note_failed_ask(message)
         raise
-
-
-def _check_is_plain(instance: Instance, message: object) -> None:
-    actor = instance.actor
-    route, _ = find_route(actor._holon_routes, message)
-    if route is None:
-        may_wait = iscoroutinefunction(actor.receive)
-    else:
-        may_wait = bool(route.is_async or route.concurrent or route.is_stream)
-    if may_wait:
-        raise _explain_waiting(message)
 
 
 def _explain_waiting(message: object) -> Rejected:

@@ -19,6 +19,7 @@ from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.mailbox import Envelope
 from holon_actors.actors.kernel.reply import DeferredReply
 from holon_actors.actors.keyed.stored_messages import RAISED_BY_HANDLER
+from holon_actors.errors import RowRefused
 from holon_actors.persistence.codec import dump_error
 from holon_actors.persistence.errors import StateUnreadable
 from holon_actors.stored.core.transactions import Transactions
@@ -89,6 +90,11 @@ class HeldError:
         if self.has_id and refusal is None and isinstance(error, _LIKE_REFUSALS):
             setattr(error, RAISED_BY_HANDLER, True)
         reject(self._reply, refusal or error)
+
+
+def is_refusal(error: BaseException | None) -> bool:
+    """Return whether the error of an output says that a SQL table has refused its write."""
+    return error is not None and isinstance(error.__cause__, RowRefused)
 
 
 def copy_contents(error: BaseException) -> None:

@@ -76,6 +76,21 @@ async def test_a_message_of_a_key_on_the_same_host_does_not_pass_an_earlier_send
         assert await bob.ask(Account.note(None)) == expected
 
 
+class Quitter(Account):
+    @handler
+    def quit(self) -> None:
+        self.stop()
+
+
+@simulated
+async def test_a_sent_message_that_starts_and_stops_its_key_drops_no_other(bank):
+    async with DurableEngine(bank.sim.store(), entities=[Quitter]) as engine:
+        ada = engine.ref(Quitter, "ada")
+        await ada.send(Quitter.quit())
+        ada.tell(Account.note("told"))
+        assert await ada.ask(Account.note("asked")) == ["told", "asked"]
+
+
 ATTEMPTS = []
 
 

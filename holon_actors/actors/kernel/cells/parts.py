@@ -60,6 +60,7 @@ class Rare:
 
     # The layer of the mailbox, `cell_base`, owns the rest.
     is_settling: bool = False  # Whether a shutdown waits for the actor's tells.
+    take_own_tell: Callable[[Any, Any], bool] | None = None  # See `CellBase.watch_own_tells`.
     stash: list[Envelope] = field(default_factory=list)
     signals: deque[Envelope] | None = None  # These are handled ahead of the mailbox.
     # A future for each caller that waits in `send` for space, in the order in which they came.

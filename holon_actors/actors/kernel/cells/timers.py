@@ -10,6 +10,7 @@ import asyncio
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.kernel.mailbox import OwnSource
+from holon_actors.actors.kernel.running import has_started
 from holon_actors.actors.kernel.signals import ReceiveTimeout
 
 if TYPE_CHECKING:
@@ -43,7 +44,9 @@ class Timer:
         self._due = 0.0  # When the timer fires next, by the event loop's clock.
         self._handle: asyncio.TimerHandle | None = None
         self._active = cell.side_work.timers  # The actor's running timers, as an ordered set.
-        self._source = OwnSource(cell.generation, is_timer=True)
+        self._source = OwnSource(
+            cell.generation, is_timer=True, is_from_start=not has_started(cell)
+        )
         self.cancelled = False
 
     def _start(self, delay_s: float) -> None:
