@@ -24,5 +24,6 @@ if TYPE_CHECKING:  # After a change of these imports, run `make names`.
     from holon_actors.stored.references import load_with_refs as load_with_refs
     from holon_actors.stored.sql.status import Status as Status
     from holon_actors.stored.turns.observing import find_running_instance as find_running_instance
+    from holon_actors.stored.turns.observing import is_in_stored_actor as is_in_stored_actor
 else:
     __getattr__, __dir__ = on_first_use(__name__)

@@ -78,6 +78,11 @@ def enter_key(instance: Instance) -> Context:
     return context
 
 
+def is_in_stored_actor() -> bool:
+    """Like `find_running_instance`, but also True in a concurrent method, a stream and a task."""
+    return _instance.get() is not None
+
+
 def find_running_instance() -> Instance | None:
     """Return the actor object whose handler or hook runs this code, on an engine or in a test."""
     instance = _instance.get()
