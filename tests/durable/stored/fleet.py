@@ -89,7 +89,6 @@ class Fleet(ExitStack):
         self.classes = []  # Each host that starts gets these, and `flows`.
         self.flows = []
         self.hosts = {}  # Those that have started and not ended, by name.
-        self.host_count = 0  # So many run while there is no fault.
         self.losses = defaultdict(list)  # By host: from when until when a fault has hit it.
         self.problems = []
         self.is_over = False
@@ -156,8 +155,7 @@ class Fleet(ExitStack):
             self.patch(cls, "_holon_idle_timeout_s", idle_timeout_s)
         if flows:
             self.sim.node("worker", start=lambda system: self._make_engine(system, []).start())
-        self.host_count = self.choose("hosts", 2, 3)
-        self._free_hosts = [self.add_host() for _ in range(self.host_count)]
+        self._free_hosts = [self.add_host() for _ in range(self.choose("hosts", 2, 3))]
         for name in self._free_hosts:
             await self.wait_for_host(name)
         await asyncio.sleep(2)
