@@ -12,6 +12,8 @@ from pathlib import Path
 
 from tests.stored.generated import older_store, printer, verdicts
 from tests.stored.generated.generator import FEATURES, generate
+from tests.stored.generated.in_simulation import InSimulation
+from tests.stored.generated.in_test_engine import InTestEngine
 from tests.stored.generated.programs import Program
 from tests.support.last_release import unpack_release
 
@@ -24,6 +26,9 @@ def parse_arguments(arguments):
     add("--events", action="store_true", help="print each attempt, answer and line of the log")
     add("--out", type=Path, metavar="DIRECTORY", help="save the failing programs there, as JSON")
     add("--without", nargs="+", default=(), choices=FEATURES, metavar="FEATURE", help="omit these")
+    add = parser.add_mutually_exclusive_group().add_argument
+    add("--postgres", metavar="URL", help="commit there, and erase its schema generated_programs")
+    add("--test-engine", action="store_true", help="run in a TestEngine, without faults")
     add("--release", action="store_true", help="list the failures that pass on the last release")
     return parser.parse_args(arguments)
 
@@ -86,13 +91,14 @@ def _list_regressions(failures):
 def run_command(arguments):
     """Return the exit code, which is 1 if a program has failed."""
     options = parse_arguments(arguments)
+    backend = InTestEngine() if options.test_engine else InSimulation(options.postgres)
     started_s = time.process_time()
     failures = []
     rule_counts = Counter()
     program_count = 0
     attempt_count = 0
     for name, program, is_of_range in _list_programs(options):
-        verdict = verdicts.judge(program)
+        verdict = verdicts.judge(program, backend)
         program_count += 1
         attempt_count += len(verdict.run.attempts)
         if verdict.problems:

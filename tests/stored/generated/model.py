@@ -29,7 +29,7 @@ from tests.stored.generated.programs import (
     UNCOUNTED,
     Script,
 )
-from tests.stored.generated.records import DoneStep, Part, View
+from tests.stored.generated.records import Attempt, DoneStep, Part, View
 
 # These steps put their token into the store.
 _WITNESSES = ("set", "put", "insert", "emit", "send", "remind", "submit")
@@ -49,7 +49,7 @@ _REFUSED = {
     "transact": ANSWERS,  # transact-details.md, "Handlers"
     "ask_id": ("defer_reply",),  # stored-details.md, "Ids"
     "job_ask": ("defer_reply",),
-    "concurrent": (*ANSWERS, *INSERTS),  # actors.md, and sql-details.md for all inserts
+    "concurrent": (*ANSWERS, *INSERTS),  # actors.md; sql-details.md, "Where to insert"
     "stream": (*ANSWERS, *INSERTS),
     "task": INSERTS,
     "snapshot": INSERTS,
@@ -58,6 +58,7 @@ _REFUSED = {
 }
 _ATTEMPTS_MAX = 40
 _OPEN_PARTS_MAX = 9  # A key with more open parts has too many choices, and is not replayed.
+_SAME_TIME_S = 9e-5  # The clock of a `TestEngine` stands still. No simulated commit is this quick.
 _RECOVERY_S = 15  # stored-details.md, "Takeovers", with the late commits of the simulated store.
 
 
@@ -327,7 +328,9 @@ class _Model:
         if attempt.kind == "transact" and attempt.script.is_async:
             self.fail("not_refused", "an async handler has run", attempt)
         for op in attempt.caught_ops:
-            if op not in refused:
+            # actors.md: a task ends with its actor, so what it does from then on has no effect.
+            is_orphan = attempt.kind == "task" and self.may_restart(attempt.key)
+            if op not in refused and not is_orphan:
                 self.fail("refused", f"{op} has raised ConfigError", attempt)
         if attempt.error is None or _name_error(attempt.error) in ("Bug", "Rejected"):
             return
@@ -619,7 +622,8 @@ class _Model:
             handlings.sort(key=lambda handling: handling.sent_tick)
             for first, second in itertools.combinations(handlings, 2):
                 has_one_sender = first.sender is not None and first.sender == second.sender
-                is_ordered = has_one_sender or first.stored_tick < second.sent_tick
+                is_later = second.sent_s > first.sent_s + _SAME_TIME_S
+                is_ordered = has_one_sender or (is_later and first.stored_tick < second.sent_tick)
                 if is_ordered and second.attempt.tick < first.attempt.tick:
                     text = f"it has overtaken {self.run.describe(first.attempt)}"
                     self.fail("order" if has_one_sender else "causal_order", text, second.attempt)
@@ -627,9 +631,10 @@ class _Model:
     def make_handling(self, message, attempt):
         stored_tick = self.run.commit_ticks[message.cause]
         if message.source is not None:
-            return _Handling(message.source.attempt.key, message.source.tick, stored_tick, attempt)
-        sent_tick = min(call.tick for call in self.run.calls if call.cause == message.cause)
-        return _Handling(None, sent_tick, stored_tick, attempt)
+            source = message.source
+            return _Handling(source.attempt.key, source.tick, source.time_s, stored_tick, attempt)
+        call = next(call for call in self.run.calls if call.cause == message.cause)
+        return _Handling(None, call.tick, call.time_s, stored_tick, attempt)
 
     # --- jobs ---
 
@@ -806,9 +811,9 @@ class _Model:
         script = self.program.crowd[0]
         options = self.program.get_class(script.key).options
         shares_commits = "trigger" not in options and "unique" not in options
-        commits_max = CROWD_SIZE // 2 if shares_commits else 3 * CROWD_SIZE
-        # Each send from outside looks up its id by itself.
-        reads_max = commits_max + (CROWD_SIZE if script.kind == "stored" else 0)
+        commits_max = CROWD_SIZE // 4 if shares_commits else 3 * CROWD_SIZE
+        # Each send from outside looks up its id by itself, and may wake the key.
+        reads_max = 2 * commits_max + (2 * CROWD_SIZE if script.kind == "stored" else 0)
         if cost.commit_count > commits_max or cost.read_count > reads_max:
             self.fail(
                 f"cost:{script.kind}", f"{CROWD_SIZE} calls of {script.key} have taken {cost}"
@@ -819,9 +824,10 @@ class _Model:
         for key, message in self.run.unhandled:
             self.fail("stray", f"{key} has got the message {message!r}, which no script has sent")
         for line in self.run.log:
-            is_builtin = type(line.error).__module__ == "builtins"
-            if is_builtin and isinstance(line.error, _INTERNAL_ERRORS):
-                self.fail(f"internal:{_name_error(line.error)}", f"{line.text}: {line.error!r}")
+            # The restart for a `Rejected` is logged with a `RuntimeError`, whose cause that is.
+            error = getattr(line.error, "__cause__", None) or line.error
+            if type(error).__module__ == "builtins" and isinstance(error, _INTERNAL_ERRORS):
+                self.fail(f"internal:{_name_error(error)}", f"{line.text}: {error!r}")
 
 
 class _Handling(NamedTuple):
@@ -829,8 +835,9 @@ class _Handling(NamedTuple):
 
     sender: str | None
     sent_tick: int
+    sent_s: float
     stored_tick: int
-    attempt: object
+    attempt: Attempt
 
 
 class _State:

@@ -5,10 +5,12 @@ Only a process that runs programs on that release uses this. Delete it once a ne
 
 import sqlite3
 from contextlib import nullcontext
+from itertools import compress
 
 from holon_actors.storage import sql_tables, sqlite_store
 from holon_actors.storage.store import with_joined
 from holon_actors.testing import SimStore, Simulation
+from tests.stored.generated import databases
 
 
 def install_if_needed():
@@ -19,10 +21,38 @@ def install_if_needed():
     def get_extended_store(sim, *, sql=False):
         store = get_store(sim)
         if not hasattr(store, "watch"):
-            _Extension(store, _Database() if sql else None)
+            _add_watchers_and_counts(store)
+            if sql:
+                database = _Database()
+                databases.attach(store, database, database.run_sql)
         return store
 
     Simulation.store = get_extended_store
+
+
+def _add_watchers_and_counts(store):
+    call = store._call
+    commit = store._commit
+    watchers = []
+
+    def count_and_call(kind, run):
+        if kind == "read":
+            store.read_count += 1
+        else:
+            store.commit_count += 1
+        return call(kind, run)
+
+    def commit_and_report(node, writes):
+        is_applied = commit(node, writes)
+        for watcher in watchers:
+            watcher(node, with_joined(compress(writes, is_applied)))
+        return is_applied
+
+    store._call = count_and_call
+    store._commit = commit_and_report
+    store.watch = watchers.append
+    store.read_count = 0
+    store.commit_count = 0
 
 
 class _Database(sqlite_store._Connection):
@@ -36,48 +66,7 @@ class _Database(sqlite_store._Connection):
     def _write_lock(self, timeout_s):
         return nullcontext()
 
-    def run_sql(self, statements, *parameters):
+    def run_sql(self, statements):
         if statements.startswith("SELECT"):
-            return self._db.execute(statements, parameters).fetchall()
+            return self._db.execute(statements).fetchall()
         return self._db.executescript(statements).fetchall()
-
-
-class _Extension:
-    """Replaces methods of a store. The database has a copy of all rows, and decides each commit."""
-
-    def __init__(self, store, database):
-        self._store = store
-        self._database = database
-        self._watchers = []
-        self._call = store._call
-        self._apply = store._commit
-        store._call = self._count_call
-        store._commit = self._commit
-        store.watch = self._watchers.append
-        store.read_count = 0
-        store.commit_count = 0
-        if database is not None:
-            store.sql = database.run_sql
-            store.query = lambda run: self._count_call("read", lambda: run(database))
-            store.branch = lambda: store
-
-    async def _count_call(self, kind, run):
-        if kind == "read":
-            self._store.read_count += 1
-            return await self._call(kind, run)
-        self._store.commit_count += 1
-        return sql_tables.check_outcomes(await self._call(kind, run))
-
-    def _commit(self, node, writes):
-        if self._database is None:
-            outcomes = self._apply(node, writes)
-        else:
-            outcomes = self._database._commit_in_halves(writes)
-        applied = [
-            write for write, outcome in zip(writes, outcomes, strict=True) if outcome is True
-        ]
-        if self._database is not None:
-            self._apply(node, applied)
-        for watcher in self._watchers:
-            watcher(node, with_joined(applied))
-        return outcomes

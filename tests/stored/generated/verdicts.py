@@ -2,16 +2,20 @@
 
 from typing import NamedTuple
 
-from tests.stored.generated import model, printer, shrinker, world
+from tests.stored.generated import model, printer, shrinker
+from tests.stored.generated.in_simulation import InSimulation
+from tests.stored.generated.in_test_engine import InTestEngine
 from tests.stored.generated.records import Run
 
 COMMAND = "python -m tests.stored.generated"
+SIMULATION = InSimulation()
 _PROBLEMS_SHOWN = 4
 
 
 class Verdict(NamedTuple):
     run: Run
     problems: list[model.Problem]
+    backend: InSimulation | InTestEngine
 
     def describe(self):
         """Return the program as Python, and what is wrong with its run."""
@@ -20,9 +24,9 @@ class Verdict(NamedTuple):
         return "\n".join([printer.show_program(self.run), *(lines or ["It passes."])])
 
 
-def judge(program):
-    run = world.execute(program, model.is_waiting)
-    return Verdict(run, model.check(run))
+def judge(program, backend=SIMULATION):
+    run = backend.execute(program, model.is_waiting)
+    return Verdict(run, model.check(run), backend)
 
 
 def shrink(verdict):
@@ -30,12 +34,13 @@ def shrink(verdict):
     rule, text = verdict.problems[0]
 
     def fails(program):
-        return any(problem.rule == rule for problem in judge(program).problems)
+        return any(problem.rule == rule for problem in judge(program, verdict.backend).problems)
 
-    return judge(shrinker.shrink(verdict.run.program, fails, hint=text))
+    return judge(shrinker.shrink(verdict.run.program, fails, hint=text), verdict.backend)
 
 
 def explain(verdict):
     """Return the text of a test's failure, with a command that repeats it."""
     json = verdict.run.program.to_json()
-    return f"{verdict.describe()}\n\nTo run it again:\necho '{json}' | {COMMAND} --events -"
+    command = " ".join([COMMAND, *verdict.backend.arguments, "--events", "-"])
+    return f"{verdict.describe()}\n\nTo run it again:\necho '{json}' | {command}"
