@@ -401,6 +401,7 @@ class Misuser(Shop):
     def stopped(self):
         if self.key == "stopped":
             self.insert(Sale(self.key))
+            RUNS["stopped"] += 1
 
     def members_changed(self):
         self.insert(Sale(f"{len(self.members)} members"))
@@ -445,6 +446,10 @@ class Misuser(Shop):
     def quit(self) -> None:
         self.stop()
 
+    @handler
+    def fail(self) -> None:
+        raise KeyError("lost")
+
 
 @pytest.mark.parametrize("key", ["constructor", "started"])
 @with_shop(Misuser)
@@ -485,3 +490,10 @@ async def test_what_a_handler_gathers_and_the_hooks_that_run_once_can_insert(mar
             async for _ in market.ada.follow(Shop.read(), member="ada"):
                 pass
     assert market.list_sales()[:4] == ["a", "b", "stopped", "1 members"]
+
+
+@with_shop(Misuser)
+async def test_the_row_of_the_last_hook_is_undone_in_a_restart_like_its_other_changes(market):
+    await find_outcome(market.ref("stopped").ask(Misuser.fail()))
+    await market.read_at_rest("stopped")
+    assert (RUNS["stopped"], market.list_sales()) == (1, [])
