@@ -21,7 +21,7 @@ class Origin(Enum):
     OUTSIDE = auto()
     TELL_OF_START = auto()  # The key has told it to itself, and it stems from the start.
     START = auto()  # It stems from the start in another way, as from a timer that `started` sets.
-    OTHER = auto()
+    OTHER = auto()  # It is neither, as for a timer of a handler, or nobody has looked.
 
 
 @dataclass(slots=True, eq=False, repr=False)
@@ -40,7 +40,7 @@ class Author:
 class Authors:
     """The authors of the write in flight and of the next write of one loaded key."""
 
-    __slots__ = ("_insert_count", "_next", "_sent", "_unrepeatable")
+    __slots__ = ("_insert_count", "_next", "_sent", "_sent_insert_count", "_unrepeatable")
 
     def __init__(self) -> None:
         # The value is True for a possible cause.
@@ -49,6 +49,7 @@ class Authors:
         # These two are of the next write.
         self._unrepeatable: dict[Author, None] = {}
         self._insert_count = 0
+        self._sent_insert_count = 0
 
     def note_changes(self, author: Author, insert_count: int, *, has_new_values: bool) -> bool:
         """Note a checkpoint, after which the next write has so many inserted rows.
@@ -67,17 +68,27 @@ class Authors:
 
     def note_unrepeatable(self, author: Author) -> None:
         """Note that an author would be lost with the next write, even if it has changed nothing."""
-        self._unrepeatable[author] = None
+        if len(self._unrepeatable) < 2:  # With two, one of them is another than any author.
+            self._unrepeatable[author] = None
 
     def blocks_insert(self, author: Author) -> bool:
-        """Return whether another author of the next write cannot run again."""
-        return len(self._unrepeatable) > (author in self._unrepeatable)
+        """Return whether an author's row must not join the next write.
+
+        A refusal would lose another author that cannot run again. And if this author cannot, it
+        has to be the only possible cause, or it would never learn of its refusal.
+        """
+        if any(other is not author for other in self._unrepeatable):
+            return True
+        if author.is_repeatable:
+            return False
+        return any(is_cause and other is not author for other, is_cause in self._next.items())
 
     def note_sent(self) -> None:
         """Note that the next write has become the write in flight."""
         self._sent = self._next
         self._next = {}
         self._unrepeatable.clear()
+        self._sent_insert_count = self._insert_count
         self._insert_count = 0
 
     def note_taken_back(self) -> None:
@@ -85,6 +96,7 @@ class Authors:
         for author, is_cause in self._sent.items():
             self._next[author] = is_cause or self._next.get(author, False)
         self._sent = {}
+        self._insert_count += self._sent_insert_count
         # The callers that have only read are not known any more, and some may be unrepeatable.
         self.note_unrepeatable(Author())
 

@@ -71,6 +71,7 @@ class Kept:
     # --- for `KeptMessages` ---
 
     def _release(self, error: BaseException | None) -> None:
+        """The answer has got the error of a lost write by itself, so only the tells get it here."""
         self._is_released = True
         tells = self._tells
         self._tells = []

@@ -4,10 +4,14 @@ A refusal restarts its key, and uses up the message that has caused it. So the r
 the start supplies the next cause, as when `started` tells its actor a duplicate. Such a message
 *stems from the start*, and so do the messages that its handler tells or sends to the same key.
 
-- If such a tell is refused, the others that wait are dropped. The next start makes them again, and
-  only a message from *outside* leads to that start.
-- A load is *in vain* if it soon ends in a refusal, and has got no message from outside any further.
-  After three in a row the key *rests*, for longer each time. Its callers get the error meanwhile.
+- If such a tell is refused, the others that wait are dropped, as the next start makes them again.
+  So they do not start the key by themselves.
+- Any other message is from *outside*. A load makes *progress* if one of those runs behind changes
+  that are all stored, or if a refusal uses it up or makes it a suspect.
+- A load is *in vain* if it soon ends in a refusal, without progress. After three in a row the key
+  *rests*, for longer each time. Its callers get the error meanwhile.
+
+What another key answers to the start counts as from outside, because nothing shows its cause.
 
 A key gets this object with its first refusal, so that no other key pays for it.
 """
@@ -18,6 +22,7 @@ from holon_actors.util.backoff import backoff_s
 
 _VAIN_LOADS_MAX = 3
 _SOON_S = 10.0
+_SENDS_MAX = 10_000
 _FIRST_REST_S = 1.0
 _REST_MAX_S = 60.0
 
@@ -28,7 +33,7 @@ class StartLoop:
     def __init__(self) -> None:
         self.tells = MessageSet()  # These stem from a start, and are not handled yet.
         self.has_progress = True  # The present load is not in vain.
-        self.has_start_sent = False  # In this load, a stored message stems from the start.
+        self._sends: set[int] = set()  # The hashes of the stored messages that stem from a start.
         self._loaded_at = 0.0
         self._vain_count = 0
         self._rests_until = 0.0
@@ -43,19 +48,24 @@ class StartLoop:
             ) from self._refusal
         self._loaded_at = now
         self.has_progress = False
-        self.has_start_sent = False
 
     def is_young(self, now: float) -> bool:
         """Return whether the present load is so recent that a refusal could be part of a loop."""
         return now - self._loaded_at <= _SOON_S
 
     def note_progress(self) -> None:
-        """Note that a message from outside has had its turn, and is not just lost with another."""
+        """Note that the present load has made progress."""
         self.has_progress = True
 
-    def note_send_of_start(self) -> None:
-        """Note that a stored message stems from the start."""
-        self.has_start_sent = True
+    def note_send(self, data: bytes) -> None:
+        """Note the bytes of a stored message to the key itself that stems from the start."""
+        if len(self._sends) >= _SENDS_MAX:
+            self._sends.clear()
+        self._sends.add(hash(data))
+
+    def has_sent(self, data: bytes) -> bool:
+        """Return whether `note_send` has got these bytes."""
+        return hash(data) in self._sends
 
     def note_refusal(self, refusal: RowRefused, now: float) -> None:
         """Note that the present load has ended in a refusal."""

@@ -1,8 +1,8 @@
 """Remembers, from a refused write to the key's next load, what has to run again.
 
-A *suspect* is a message, a stored message or a reminder that was lost in a write with several
-possible causes. It runs again, and does not count as repeatable then. So if it is refused again, it
-is the only cause, and no handler runs a third time.
+A *suspect* is a message, a stored message or a reminder that was lost with a refused write. It
+runs again, and does not count as repeatable then. So if it is refused again, it is the only
+possible cause, and no handler runs a third time.
 """
 
 from collections.abc import Iterable

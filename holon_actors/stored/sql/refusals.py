@@ -4,8 +4,8 @@ A refused write stores nothing, so its key closes, and loads again. The terms ar
 `core.authors`, `core.kept`, `core.suspects` and `core.start_loops`.
 
 - Kept messages run again, as suspects. So do stored messages and reminders.
-- The *culprit* is the only possible cause, unless that is kept. It alone gets the refusal: an ask
-  at once, and a stored message or a reminder as the outcome of its next attempt.
+- If the write has just one possible cause, and that is not kept, it is the *culprit*. It alone gets
+  the refusal: an ask at once, and a stored message or a reminder in its next attempt.
 - All other callers only learn that the actor has restarted.
 """
 
@@ -22,6 +22,7 @@ from holon_actors.errors import RowRefused
 from holon_actors.storage.store import TableBlocked
 from holon_actors.stored.core.authors import Author, Origin
 from holon_actors.stored.core.kept import Kept
+from holon_actors.stored.core.suspects import MessageSet
 from holon_actors.stored.sql.key_row import KeyRow, PastRefusals
 
 if TYPE_CHECKING:
@@ -52,8 +53,9 @@ def settle_refusal(
     kept_authors = {kept.author for kept in withdrawn}
     if is_sure and len(causes) == 1 and causes[0] not in kept_authors:
         is_reported = _blame(key, past, causes[0], error)
-    else:  # The second run of the cause reports the refusal.
-        is_reported = any(cause in kept_authors or cause.work_key is not None for cause in causes)
+    else:  # If all possible causes run again, the true one then reports the refusal.
+        repeated = [cause for cause in causes if cause in kept_authors or cause.work_key]
+        is_reported = bool(causes) and repeated == causes
     if not is_reported:
         _logger.error(_LOSS, key.address, error)
     if withdrawn:
@@ -86,16 +88,21 @@ def _blame(key: StoredKey, past: PastRefusals, culprit: Author, error: RowRefuse
     _drop_from_stash(key, culprit)
     if culprit.origin is Origin.OUTSIDE:
         past.loop.note_progress()
-    elif culprit.origin is Origin.TELL_OF_START and key.instance is not None:
-        cell = key.instance.cell
-        tells = past.loop.tells
-        cell.reject_items(cell.extract_waiting(lambda item: tells.take(opened(item)[0], None)))
+    elif culprit.origin is Origin.TELL_OF_START:
+        _drop_tells_of_start(key, past.loop.tells)
     if culprit.work_key is not None:
         past.suspects.add_work(culprit.work_key, error)
         return True
     has_caller = culprit.reply is not None and not culprit.reply.done()
     reject(culprit.reply, error)
     return has_caller
+
+
+def _drop_tells_of_start(key: StoredKey, tells: MessageSet) -> None:
+    """Make dead letters of the unread tells that stem from a start."""
+    if key.instance is not None:
+        cell = key.instance.cell
+        cell.reject_items(cell.extract_waiting(lambda item: tells.take(opened(item)[0], None)))
 
 
 def _drop_from_stash(key: StoredKey, author: Author) -> None:

@@ -19,6 +19,7 @@ from holon_actors.stored.inbox.wake import Wake
 
 if TYPE_CHECKING:
     from holon_actors.stored.turns.instance import Instance
+    from holon_actors.stored.writes.new_effects import Effects
 
 
 class StartWatch:
@@ -52,7 +53,7 @@ class StartWatch:
     def note_work(self, author: Author, work: Work) -> None:
         """Note that the turn of a stored message or a reminder begins."""
         is_from_itself = work.reminder is None and work.stored.sender == [*self._instance.key.name]
-        if is_from_itself and self._loop.has_start_sent:
+        if is_from_itself and self._loop.has_sent(work.stored.data):
             author.origin = Origin.START
         else:
             author.origin = Origin.OUTSIDE
@@ -63,9 +64,9 @@ class StartWatch:
             return
         # The turn gets nowhere if the table refuses an earlier change, such as that of `started`.
         self._instance.transactions.flush()
-        self._instance.writes.hold(self._end_earlier_writes, is_reply=False)
+        self._instance.writes.hold(self._note_progress_if_stored, is_reply=False)
 
-    def _end_earlier_writes(self, error: BaseException | None) -> None:
+    def _note_progress_if_stored(self, error: BaseException | None) -> None:
         if error is None:
             self._loop.note_progress()
 
@@ -74,10 +75,13 @@ class StartWatch:
         if self._is_for_start(author):
             self._loop.tells.add(message, None)
 
-    def note_send(self, author: Author | None) -> None:
-        """Note that the actor sends a stored message. `author` is that of the open turn."""
-        if self._is_for_start(author):
-            self._loop.note_send_of_start()
+    def note_send(self, author: Author | None, effects: Effects | None) -> None:
+        """Note that the actor has added a message to its effects, unless it is discarded."""
+        if effects is None or not self._is_for_start(author):
+            return
+        message = effects.messages[-1]
+        if message.to == self._instance.key.name:
+            self._loop.note_send(message.data)
 
     def _is_for_start(self, author: Author | None) -> bool:
         cell = self._instance.cell

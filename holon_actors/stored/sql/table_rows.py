@@ -23,7 +23,9 @@ if TYPE_CHECKING:
     from holon_actors.stored.states.recorder import Recorder
     from holon_actors.stored.writes.key_state import StoredKey
 
-_REFUSED_KEYS_MAX = 10_000  # So many keys are remembered that have not been loaded again.
+# So many keys are remembered that have not been loaded again. A forgotten one only repeats its
+# messages as new ones.
+_REFUSED_KEYS_MAX = 10_000
 # An index entry takes up to 2,704 bytes. A character of text or of JSON may become four of them.
 _SHORT_ENTRY_CHARACTERS = 500
 _LONG_TYPES = ("text", "jsonb", "numeric")

@@ -1,6 +1,7 @@
 """A refused row fails only its own message. The others of its write count once, in their order."""
 
 import asyncio
+import gc
 from collections.abc import AsyncIterator, Iterable
 from contextlib import suppress
 from unittest import mock
@@ -9,6 +10,7 @@ import pytest
 
 from holon_actors import ActorStopped, ConfigError, Rejected, RowRefused, handler, transact
 from holon_actors.storage.store import SomeRefused, StoreFailure
+from holon_actors.stored.core.authors import Author
 from tests.durable.stored.kit import find_outcome
 from tests.durable.stored.sql.shops import RUNS, Sale, Shop, with_shop
 
@@ -199,7 +201,8 @@ async def test_an_ask_stays_behind_its_sends_when_a_later_row_takes_their_write_
 class Reporter(Shop):
     @handler
     def report(self) -> None:
-        self.tell(Reporter.ref("office"), Shop.note(f"{len(self.state.log)} sales"))
+        office = type(self).ref("office")
+        self.tell(office, Shop.note(f"{len(self.state.log)} sales"))
 
     @handler
     def count_down(self, left: int, is_by_key: bool) -> None:
@@ -235,6 +238,41 @@ async def test_a_handler_that_tells_itself_goes_on_once(market, is_by_key):
     await ask_beside_duplicate(market, 2, Shop.sell("a"), Reporter.count_down(2, is_by_key))
     assert await market.read_at_rest() == ["a", "2", "1", "0"]
     assert RUNS["0"] == 1
+
+
+class Clerk(Reporter):
+    def started(self):
+        if self.state.log:
+            self.tell(Clerk.ref("office"), Shop.note("started"))
+
+    @handler
+    def order(self, references: list[str]) -> None:
+        for reference in references:
+            self.tell(Clerk.ref("ada"), Clerk.sell_and_confirm(reference))
+
+    @handler
+    def sell_and_confirm(self, reference: str, *, sender=None) -> None:
+        self.sell(reference)
+        sender.tell(Shop.note(reference))
+
+    @handler
+    def leave(self, by_error: bool) -> None:
+        if by_error:
+            raise KeyError("gone")
+        self.stop()
+
+
+@with_shop(Clerk)
+async def test_a_tell_to_the_key_that_is_the_sender_leaves_once(market):
+    await market.ref("till").ask(Clerk.order(["a", "b", "c", "taken"]))
+    assert await market.read_at_rest("till") == ["a", "b", "c", "taken"]
+
+
+@pytest.mark.parametrize("by_error", [False, True])
+@with_shop(Clerk)
+async def test_the_tell_of_a_hook_does_not_overtake_one_that_waits_for_a_commit(market, by_error):
+    await market.ask_all(Shop.sell("a"), Reporter.report(), Clerk.leave(by_error), Shop.read())
+    assert await market.read_at_rest("office") == ["1 sales", "started"]
 
 
 @with_shop(Reporter)
@@ -348,6 +386,14 @@ class Quoter(Shop, columns=["address"]):
         self.state.address = address
 
     @handler
+    def move(self, address: str) -> None:
+        self.state.address = address
+
+    @handler
+    async def sell_at_once(self, reference: str) -> None:
+        self.sell(reference)
+
+    @handler
     async def sell_slowly(self, reference: str) -> None:
         self.sell(reference)
         await asyncio.sleep(1)
@@ -366,6 +412,28 @@ class Quoter(Shop, columns=["address"]):
 async def test_the_cause_gets_its_refusal_although_a_concurrent_method_shares_its_write(market):
     replies = await market.ask_all(Quoter.visit(0.5), Quoter.visit(5), Quoter.sell_slowly("taken"))
     assert replies == [ActorStopped, ActorStopped, RowRefused]
+
+
+@pytest.mark.parametrize("position", [1, 2])
+@with_shop(Quoter)
+async def test_an_async_cause_gets_its_refusal_beside_changes_of_a_column(market, position):
+    messages = [Quoter.move(address) for address in "abc"]
+    messages.insert(position, Quoter.sell_at_once("taken"))
+    replies = await market.ask_all(*messages)
+    assert (replies.pop(position), replies) == (RowRefused, [None] * 3)
+
+
+@with_shop(Desk)
+async def test_a_key_that_only_answers_deferred_replies_keeps_none_of_them(market):
+    def count_authors():
+        gc.collect()
+        return sum(type(value) is Author for value in gc.get_objects())
+
+    await market.ask_all(Desk.open())
+    count_before = count_authors()
+    for _ in range(50):
+        await market.ask_all(Desk.wait(), Desk.open())
+    assert count_authors() - count_before <= 3
 
 
 @with_shop(Quoter)

@@ -146,6 +146,11 @@ class Resumer(Shop):
         await self.save()
 
     @handler
+    def send_all(self, references: list[str]) -> None:
+        for reference in references:
+            self.send(self.ref, Shop.sell(reference))
+
+    @handler
     def import_all(self, references: list[str]) -> None:
         if references[1:]:
             self.ref.tell(Resumer.import_all(references[1:]))
@@ -158,6 +163,12 @@ async def test_many_duplicates_from_outside_put_no_key_to_rest(market):
         market.ada.tell(Shop.sell("taken"))
     market.ada.tell(Resumer.import_all([*["taken"] * 10, "last"]))
     assert await market.ask_all(Shop.sell("taken")) == [RowRefused]
+    assert await market.read_at_rest() == ["last"]
+
+
+@with_shop(Resumer)
+async def test_the_duplicates_that_a_handler_sends_to_its_own_key_put_no_key_to_rest(market):
+    await market.ask_all(Resumer.send_all([*["taken"] * 10, "last"]))
     assert await market.read_at_rest() == ["last"]
 
 
