@@ -13,6 +13,7 @@ from enum import Enum, auto
 from typing import Any
 
 from holon_actors.errors import RowRefused
+from holon_actors.persistence.rows import Work
 
 
 class Origin(Enum):
@@ -29,7 +30,7 @@ class Author:
     """A turn, a concurrent call, or other code that has changed a key, such as `started`."""
 
     reply: Any = None  # The future of its ask.
-    work_key: bytes | None = None  # The row of its stored message or reminder.
+    work: Work | None = None  # Its stored message or reminder.
     is_repeatable: bool = False  # It runs again if the row of another author is refused.
     is_suspect: bool = False  # It runs again now, for that reason.
     origin: Origin = Origin.OTHER

@@ -5,9 +5,10 @@ runs again, and does not count as repeatable then. So if it is refused again, it
 possible cause, and no handler runs a third time.
 """
 
-from collections.abc import Iterable
+from collections.abc import Hashable, Iterable
 
 from holon_actors.errors import RowRefused
+from holon_actors.persistence.rows import Work
 
 
 class MessageSet:
@@ -50,23 +51,23 @@ class Suspects:
 
     def __init__(self) -> None:
         self.messages = MessageSet()
-        # Work is known by its row. It has an error if it is sure to have caused the refusal.
-        self._works: dict[bytes, RowRefused | None] = {}
+        # Some work has an error if it is sure to have caused the refusal.
+        self._works: dict[Hashable, RowRefused | None] = {}
         # These messages were in a write that was sent twice, and that expected this row version.
         self._doubted = MessageSet()
         self._expected_version = 0
 
-    def add_work(self, work_key: bytes, refusal: RowRefused | None) -> None:
+    def add_work(self, work: Work, refusal: RowRefused | None) -> None:
         """Add a stored message or a reminder. With a `refusal`, its next attempt only fails."""
-        self._works[work_key] = refusal
+        self._works[_identify(work)] = refusal
 
-    def has_work(self, work_key: bytes) -> bool:
+    def has_work(self, work: Work) -> bool:
         """Return whether some work is a suspect."""
-        return work_key in self._works
+        return _identify(work) in self._works
 
-    def take_work(self, work_key: bytes) -> RowRefused | None:
+    def take_work(self, work: Work) -> RowRefused | None:
         """Note that the next attempt of some work begins, and return its refusal if it has one."""
-        return self._works.pop(work_key, None)
+        return self._works.pop(_identify(work), None)
 
     def doubt(self, message: object, reply: object, expected_version: int) -> None:
         """Note that an earlier attempt of the refused write may yet store a message."""
@@ -81,3 +82,9 @@ class Suspects:
         doubted = self._doubted
         self._doubted = MessageSet()
         return MessageSet() if row_version == self._expected_version else doubted
+
+
+def _identify(work: Work) -> Hashable:
+    """A new reminder with the same name has the same row, and must not inherit a refusal."""
+    reminder = work.reminder
+    return work.key if reminder is None else (work.key, reminder.due, reminder.seed, reminder.data)

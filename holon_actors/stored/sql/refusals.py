@@ -42,8 +42,8 @@ def settle_refusal(
     """
     withdrawn = _put_back_kept(key, row, past, is_sure=is_sure)
     for author in row.authors.list_sent():
-        if author.work_key is not None:
-            past.suspects.add_work(author.work_key, None)
+        if author.work is not None:
+            past.suspects.add_work(author.work, None)
     if isinstance(error, TableBlocked):
         assert key.states.table is not None
         key.states.table.look_soon()  # The host has to refuse the class.
@@ -54,7 +54,7 @@ def settle_refusal(
     if is_sure and len(causes) == 1 and causes[0] not in kept_authors:
         is_reported = _blame(key, past, causes[0], error)
     else:  # If all possible causes run again, the true one then reports the refusal.
-        repeated = [cause for cause in causes if cause in kept_authors or cause.work_key]
+        repeated = [cause for cause in causes if cause in kept_authors or cause.work]
         is_reported = bool(causes) and repeated == causes
     if not is_reported:
         _logger.error(_LOSS, key.address, error)
@@ -90,8 +90,8 @@ def _blame(key: StoredKey, past: PastRefusals, culprit: Author, error: RowRefuse
         past.loop.note_progress()
     elif culprit.origin is Origin.TELL_OF_START:
         _drop_tells_of_start(key, past.loop.tells)
-    if culprit.work_key is not None:
-        past.suspects.add_work(culprit.work_key, error)
+    if culprit.work is not None:
+        past.suspects.add_work(culprit.work, error)
         return True
     has_caller = culprit.reply is not None and not culprit.reply.done()
     reject(culprit.reply, error)

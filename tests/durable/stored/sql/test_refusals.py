@@ -58,6 +58,25 @@ class Planner(Shop):
         for number in range(count):
             self.remind(str(number), Shop.sell(str(number)), after=1)
 
+    @handler
+    def plan_with_duplicate(self) -> None:
+        self.remind("first", Shop.note("first"), after=1)
+        self.remind("replace", Planner.replace(), after=1)
+        self.remind("sale", Shop.sell("taken"), after=1.000_001)
+
+    @handler
+    def replace(self) -> None:
+        RUNS["replace"] += 1
+        if RUNS["replace"] > 1:
+            self.remind("sale", Shop.sell("new"), after=1)
+        self.note("replaced")
+
+
+@with_shop(Planner)
+async def test_a_new_reminder_does_not_get_the_refusal_of_the_one_that_it_replaces(market):
+    await market.ask_all(Planner.plan_with_duplicate())
+    assert await market.read_at_rest() == ["first", "replaced", "new"]
+
 
 @with_shop(Planner)
 async def test_the_rows_of_due_reminders_share_their_commits(market):
