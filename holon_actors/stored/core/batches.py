@@ -28,8 +28,6 @@ LINE_MAX = 10_000  # So many transactions wait in one line.
 ROUND_S = 0.05  # A round runs handlers for this long. The other transactions join the next batch.
 PATIENCE_S = 0.05  # A first attempt holds up others for this long, while it waits for a busy key.
 BEGIN_S = 1.0  # A later attempt waits this long, and so does one that only waits for the store.
-# A transaction or an ask with an id does not begin after this share of its timeout.
-LATE_FRACTION = 0.8
 FRAGILE_S = 10.0  # After a restart that has hit several, a key's transactions run alone so long.
 
 type KeyName = tuple[str, str]  # The name of a class, and a key.

@@ -14,7 +14,7 @@ from math import inf
 from operator import attrgetter, itemgetter
 from typing import Any, Protocol
 
-from holon_actors.actors.keyed.stored_messages import Enlist
+from holon_actors.actors.keyed.stored_messages import LATE_FRACTION, Enlist
 from holon_actors.stored.core import batches
 from holon_actors.stored.core.batches import Age, KeyName
 
@@ -109,7 +109,7 @@ class Lines:
         lines = [self._open_line((name, key)) for name, key, _ in request.parts]
         for line in lines:
             line.interest += 1
-        late_at = now + batches.LATE_FRACTION * request.timeout_s
+        late_at = now + LATE_FRACTION * request.timeout_s
         # One that waits long for a key must not make others wait.
         size_max = 1 if request.is_patient else request.size_max
         if not self._arrivals:
