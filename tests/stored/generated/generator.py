@@ -88,7 +88,7 @@ _MISUSES = {
 _FEW_OPERATIONS = {
     "snapshot": INSERTS,
     "constructor": ("set", "put", "emit", "insert", "remind"),
-    "stopped": ("set", "put", "emit"),
+    "stopped": ("set", "put", "emit", "insert"),
 }
 _DEPTH_MAX = 2
 _DELAYS_S = (0.001, 0.03, 0.03, 1.5)
@@ -179,6 +179,9 @@ class _ProgramGenerator:
                 at_s = self.random.choice(program.actions).at_s + self.random.uniform(0, 0.03)
                 host = self.random.randrange(program.host_count)
                 program.faults.append(Fault(round(at_s, 4), kind, host))
+        outages = [fault for fault in program.faults if fault.kind == "outage"]
+        if outages:  # The model has no rules for hosts that come or go during an outage.
+            program.faults = outages
         if self.random.random() < 0.3:  # These calls show whether the hosts have recovered.
             for action in self.random.sample(program.actions, 8):
                 action.at_s += _AFTER_FAULTS_S
@@ -299,6 +302,7 @@ class _GroupGenerator:
             step.scripts = [self.draw_script("ask", choice(self._list_later_keys(key)), depth)]
         elif op == "transact":
             step.scripts = self._draw_transaction(self._list_later_keys(key), _DEPTH_MAX)
+            step.has_id = choice([False, True, True])
         elif op == "remind":
             self._fill_reminder(step, key, depth, is_harmless)
         elif op == "submit":

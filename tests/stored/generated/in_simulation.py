@@ -15,6 +15,7 @@ from tests.stored.generated.world import World, recording
 
 _STEPS_MAX = 600_000
 _PAUSE_S = 8
+_OUTAGE_S = 4  # That is shorter than each timeout, so calls can wait for its end.
 
 
 @dataclass(frozen=True)
@@ -155,15 +156,19 @@ class _SimulatedWorld(World):
             case "join":
                 self._add_host(f"new{len(self.sim.nodes)}")
             case "store_loss":
-                chances = {"loss": 0.15, "late": 0.15, "no_response": 0.15}
-                self.store.profile = StoreProfile(delay=self.profile.delay, **chances)
-                await asyncio.sleep(0.3)
-                self.store.profile = self.profile
+                await self._disturb_store(0.3, loss=0.15, late=0.15, no_response=0.15)
+            case "outage":
+                await self._disturb_store(_OUTAGE_S, loss=1)
             case "deploy_all":
                 await asyncio.gather(*(self._disturb_host(name, "deploy") for name in self.hosts))
             case _:
                 await self._disturb_host(self._get_host(fault.host), fault.kind)
         span.end_s = self.sim.time()
+
+    async def _disturb_store(self, seconds, **chances):
+        self.store.profile = StoreProfile(delay=self.profile.delay, **chances)
+        await asyncio.sleep(seconds)
+        self.store.profile = self.profile
 
     async def _disturb_host(self, name, kind):
         if not self._is_steady(name):

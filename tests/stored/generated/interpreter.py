@@ -391,7 +391,7 @@ class _Performance:
         return self.session.call(done.step.scripts, done.token)
 
     def do_transact(self, done):
-        return self.session.call(done.step.scripts, done.token, has_id=True)
+        return self.session.call(done.step.scripts, done.token, has_id=done.step.has_id)
 
     def do_remind(self, done):
         message = self._make_message(done)

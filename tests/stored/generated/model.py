@@ -114,6 +114,11 @@ def _can_fail_for_good(script):
     return ops.count("raise_once") >= 5 or not {"raise", "reject", *REFUSED_ROWS}.isdisjoint(ops)
 
 
+def _is_near(span, start_s, end_s):
+    """Return whether a fault, or the recovery from it, overlaps with a time."""
+    return span.start_s <= end_s and start_s <= span.end_s + _RECOVERY_S
+
+
 def _has_checkpoint(attempts):
     return any(part.checkpoint for attempt in attempts for part in attempt.parts)
 
@@ -253,11 +258,7 @@ class _Model:
 
     def list_losses(self, start_s, end_s):
         """stored-details.md, "Takeovers": return the faults that may have lost a call in flight."""
-        return [
-            span
-            for span in self.losses
-            if span.start_s <= end_s and start_s <= span.end_s + _RECOVERY_S
-        ]
+        return [span for span in self.losses if _is_near(span, start_s, end_s)]
 
     def list_erasers(self, done):
         """Return the later steps that erase what a step has stored."""
@@ -403,6 +404,17 @@ class _Model:
         is_whole = all(any(self.stored[part] is not False for part in tries) for tries in parts)
         if len(commits) > 1 or (commits and not is_whole):
             self.fail_call("atomic", call)
+        if commits and self.needs_id(call):
+            self.fail_call("not_refused", call)
+
+    def needs_id(self, call):
+        """transact-details.md: in a handler that Holon may repeat, a transaction without an id
+        raises `ConfigError` if it changes anything.
+        """
+        source = self.steps_by_token.get(call.cause)
+        if call.kind != "transact" or call.has_id or source is None:
+            return False
+        return source.attempt.kind in (*RETRIED, "ask_id", "job_ask")
 
     def check_reply(self, call, attempts, result):
         """stored-actors.md: the caller gets its reply only after the change is committed."""
@@ -433,6 +445,11 @@ class _Model:
             return True
         if name == "OutcomeUnknown":  # stored-details.md, "Ids": `save` spends the id.
             return call.kind == "ask_id" and _has_checkpoint(attempts)
+        # stored-details.md, "Outages": a key whose write is stuck raises this at once.
+        outages = [span for span in self.run.fault_spans if span.fault.kind == "outage"]
+        is_in_outage = any(_is_near(span, call.time_s, call.end_s) for span in outages)
+        if name == "StoreUnavailable" and is_in_outage:
+            return True
         losses = [span.fault.kind for span in self.list_losses(call.time_s, call.end_s)]
         # stored-details.md, "Ids": Holon repeats a call with an id after the loss of one process.
         is_repeated_by_holon = call.has_id and losses == ["crash"] and name != "AskTimeout"
@@ -461,13 +478,17 @@ class _Model:
             raised = [attempt for attempt in attempts if attempt.error is not None]
             guilty = [attempt for attempt in raised if _name_error(attempt.error) == name]
         is_misuse = call.kind == "transact" and any(script.is_async for script in call.scripts)
+        is_misuse = is_misuse or self.needs_id(call)
         if not guilty and not (is_misuse and name == "ConfigError"):
             self.fail_call("foreign_error", call)
         # transact-details.md, "Handlers": no refusal shows a change that is then undone. But it
         # does show the earlier parts of its own transaction.
         if name == "Rejected" and len(set(call.keys)) == len(call.keys):
             for attempt in guilty:
-                if str(attempt.number) == str(call.error) and not self.saves_behind(attempt):
+                # stored-details.md: `Rejected` after a change is a failure, and no answer.
+                is_failure = attempt.kind in INTERLEAVED and bool(attempt.parts[-1].steps)
+                is_answer = str(attempt.number) == str(call.error) and not is_failure
+                if is_answer and not self.saves_behind(attempt):
                     self.shown.add(attempt.parts[-1])
         for attempt in attempts:
             last_part = attempt.parts[-1]

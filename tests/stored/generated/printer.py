@@ -21,7 +21,7 @@ _STEPS = {
     "send": "self.send({ref}, {message})",
     "tell": "{ref}.tell({message})",
     "ask": "await {ref}.ask({message})  # Errors are caught.",
-    "transact": "await transact({asks}, id=token)  # Errors are caught.",
+    "transact": "await transact({asks}{id})  # Errors are caught.",
     "remind": "self.remind({name!r}, {message}, after={seconds})",
     "periodic": "self.remind(token, {message}, every={seconds})  # Its third run cancels it.",
     "cancel_reminder": "self.cancel_reminder({name!r})",
@@ -86,7 +86,8 @@ def _show_script(run, script):
 def _show_step(run, step):
     is_periodic = any(script.kind == "periodic" for script in step.scripts)
     template = _STEPS["periodic" if is_periodic else step.op]
-    text = _fill(run, template, step.scripts, name=step.name, seconds=step.seconds)
+    id_argument = ", id=token" if step.has_id else ""
+    text = _fill(run, template, step.scripts, name=step.name, seconds=step.seconds, id=id_argument)
     if step.op == "submit" and step.seconds is not None:
         return f"{text}  # The job waits {step.seconds:g} s for an event."
     if step.op == "submit" and len(step.scripts) > 1:

@@ -53,7 +53,7 @@ OPTION_OF_OPERATION = {
 KEPT_EVENTS = 2
 # These lose what is only in memory. The other faults lose nothing.
 LOSSES = ("crash", "pause", "store_loss")
-FAULTS = (*LOSSES, "deploy", "deploy_all", "join")
+FAULTS = (*LOSSES, "deploy", "deploy_all", "join", "outage")
 
 CROWD_SIZE = 40
 
@@ -64,6 +64,7 @@ class Step:
     name: str | None = None  # This names an entry or a reminder.
     seconds: float | None = None  # This is a delay, or how long a job waits for an event.
     scripts: list[Script] = field(default_factory=list)
+    has_id: bool = False  # Only a transaction may have one.
 
 
 @dataclass(eq=False)

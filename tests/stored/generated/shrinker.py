@@ -5,10 +5,12 @@ An *edit* is a function that changes one copy of the program in place. The large
 
 import copy
 import re
+import time
 from functools import partial
 
 from tests.stored.generated.programs import INTERLEAVED, OPTION_OF_OPERATION, WAITS
 
+_CPU_TIME_MAX_S = 60  # A program that never ends is slow to run. Shrink the result again for more.
 _SIMPLEST_WORLD = {
     "faults": [],
     "crowd": [],
@@ -22,12 +24,13 @@ _SIMPLEST_WORLD = {
 _SIMPLEST_ACTION = {"again_after_s": None, "host": None, "member": None, "at_s": 0}
 
 
-def shrink(program, fails, hint="", runs_max=250):
+def shrink(program, fails, hint=""):
     """Return a smaller program for which `fails` is true. `hint` may name a key that matters."""
+    deadline_s = time.process_time() + _CPU_TIME_MAX_S
     program = _keep_one_group(program, fails, hint)
     index = 0
     has_shrunk = False
-    for _ in range(runs_max):
+    while time.process_time() < deadline_s:
         trial = copy.deepcopy(program)
         edits = list(_list_edits(trial))
         if index >= len(edits):
