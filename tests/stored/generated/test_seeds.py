@@ -18,9 +18,9 @@ def split_seeds(count, first=0):
     return [pytest.param(seeds, id=f"{seeds.start}:{seeds.stop}") for seeds in ranges]
 
 
-def check_seeds(seeds, backend, without=()):
+def check_seeds(seeds, backend):
     for seed in seeds:
-        verdict = verdicts.judge(generate(seed, without), backend)
+        verdict = verdicts.judge(generate(seed), backend)
         assert not verdict.problems, verdicts.explain(verdicts.shrink(verdict))
 
 
@@ -42,5 +42,4 @@ def test_generated_programs_keep_the_rules_on_postgresql(seeds, postgres_url):
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("seeds", split_seeds(runs(20, quick=10), first=2_000_000))
 def test_generated_programs_keep_the_rules_in_a_test_engine(seeds):
-    # A `TestEngine` does not let a concurrent method wait for another key.
-    check_seeds(seeds, InTestEngine(), without=("ask", "transact"))
+    check_seeds(seeds, InTestEngine())
