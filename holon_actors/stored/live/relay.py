@@ -54,13 +54,15 @@ class Relay:
         self._announce_at = -math.inf  # From then on, the next poll has all names.
         self._has_warned = False
         self._tasks: dict[asyncio.Task[None], None] = {}
+        self._polling: asyncio.Task[None] | None = None
 
-    def start_task(self, work: Coroutine[Any, Any, None]) -> None:
+    def start_task(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Run some work until the relay ends, without the context of any follower."""
         system = self.ref.system
         task = system._start_task(work, system._context.copy())
         self._tasks[task] = None
         task.add_done_callback(self._tasks.pop)
+        return task
 
     async def ask_host(self, request: object) -> Any:
         """Return the reply to a request, or None if it is to be repeated."""
@@ -75,7 +77,7 @@ class Relay:
         """Note a new follower."""
         self.follower_count += 1
         if self.follower_count == 1:
-            self.start_task(self._poll_while_open())
+            self._polling = self.start_task(self._poll_while_open())
 
     def remove_follower(self, joined_name: str | None) -> None:
         """Note the end of a follower. That of the last one ends the relay."""
@@ -143,13 +145,23 @@ class Relay:
         has_route = ref._router.routes[ref._shard] is not None
         if self.is_connected and has_route:
             ref.tell(LeaveFeed(self.id, names, follower_count))
-        else:
-            self._announce_at = -math.inf
+            return
+        self._announce_at = -math.inf
+        if self.is_connected and follower_count:
+            self._poll_anew()
+
+    def _poll_anew(self) -> None:
+        """Give the open poll up, which may outlast its route, so that the next one follows now."""
+        assert self._polling is not None
+        self.is_connected = False
+        self._polling.cancel()
+        self._polling = self.start_task(self._poll_while_open())
 
     # --- polls ---
 
     async def _poll_while_open(self) -> None:
         await asyncio.sleep(0)  # An eager task must not end before it is in `_tasks`.
+        this_task = asyncio.current_task()
         # A relay has to be back well before a new host calls the hook.
         backoff_max_s = min(1.0, self.ref.system.heartbeat)
         failure_count = 0
@@ -165,7 +177,8 @@ class Relay:
         except Exception as error:  # noqa: BLE001  # The followers get it.
             self.close(error)
         finally:
-            self.close()
+            if this_task is self._polling:  # Otherwise `_poll_anew` has replaced it.
+                self.close()
 
     async def _poll(self) -> bool:
         """Take the next page. Return False if the poll has failed."""
