@@ -4,6 +4,7 @@ Each adds the id of its process to the key "ada", and returns how many entries t
 """
 
 import os
+import signal
 from contextlib import asynccontextmanager
 
 from holon_actors import ClusterClient, blocking
@@ -56,7 +57,7 @@ def make_fastapi():
 
 
 def make_celery():
-    from celery import Celery
+    from celery import Celery, signals
 
     directory = os.environ["BROKER_DIRECTORY"]
     app = Celery(broker="filesystem://")
@@ -64,7 +65,17 @@ def make_celery():
         ["data_folder_in", "data_folder_out", "control_folder"], directory
     ) | {"polling_interval": 0.05}
     app.task(name="add")(add)
+    signals.worker_process_shutdown.connect(_outlast_last_signal)
     return app
+
+
+def _outlast_last_signal(**_):
+    """Let an exiting child free the lock of the pool's results, and then end by itself.
+
+    `Worker._do_exit` of billiard blocks the parent's SIGTERM for that, but only in the main thread.
+    So in a child with any other thread, the signal may arrive under the lock, and the pool hangs.
+    """
+    signal.signal(signal.SIGTERM, signal.SIG_IGN)
 
 
 def main():
