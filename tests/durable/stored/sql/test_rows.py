@@ -156,18 +156,18 @@ async def test_a_refused_reminder_waits_for_its_retry(store_url):
 
 
 @pytest.mark.services("postgres")
-async def test_the_messages_that_share_a_refused_write_get_no_final_answer(postgres_url):
+async def test_several_changes_of_a_row_in_a_refused_write_get_no_final_answer(postgres_url):
     async with hosting(postgres_url, Wallet) as host:
         await host.put("ada", cents=1)
         # An index on an expression can fail for any value, which the catalog does not show.
         run_sql(postgres_url, f"CREATE INDEX ON {TABLE} ((1 / cents))")
 
         async def ask_together():
-            asks = [host.put("ada", cents=2), host.put("ada", cents=0), host.put("ada")]
+            asks = [*(host.put("ada", cents=cents) for cents in (2, 3, 0)), host.put("ada")]
             return [*map(type, await asyncio.gather(*asks, return_exceptions=True))]
 
-        assert (await ask_together())[1:] == [ActorStopped, ActorStopped]
-        assert await ask_together() == [int, RowRefused, int]
+        assert (await ask_together())[1:] == [ActorStopped] * 3
+        assert await ask_together() == [int, int, RowRefused, int]
 
 
 @pytest.mark.services("postgres")
