@@ -6,6 +6,7 @@ A refused write stores nothing, so its key closes, and loads again. The terms ar
 - Kept messages run again, as suspects. So do stored messages and reminders.
 - If the write has just one possible cause, and that is not kept, it is the *culprit*. It alone gets
   the refusal: an ask at once, and a stored message or a reminder in its next attempt.
+- So is work that is among the possible causes for the second time.
 - All other callers only learn that the actor has restarted.
 """
 
@@ -51,6 +52,8 @@ def settle_refusal(
         return ActorStopped(key.address, "restarted", RuntimeError(str(error)))
     causes = row.authors.list_causes()
     kept_authors = {kept.author for kept in withdrawn}
+    # Work stays in the store, so it would run for ever beside a pipe that is a possible cause too.
+    causes = [cause for cause in causes if cause.is_suspect and cause.work is not None] or causes
     if is_sure and len(causes) == 1 and causes[0] not in kept_authors:
         is_reported = _blame(key, past, causes[0], error)
     else:  # If all possible causes run again, the true one then reports the refusal.

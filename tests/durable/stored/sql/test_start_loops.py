@@ -181,6 +181,26 @@ async def test_each_stored_duplicate_becomes_a_dead_letter_beside_a_start_with_c
     assert len(await admin.dead_letters.list_dead_letters(connect(market.store), None)) == 2
 
 
+class Mover(Resumer, columns=["address"]):
+    @handler
+    async def sell_and_move(self, reference: str) -> None:
+        self.sell(reference)
+        self.pipe_to_self(self.move())
+        await asyncio.sleep(0.1)
+
+    async def move(self):
+        self.state.address = "there"
+        return Shop.read()
+
+
+@with_shop(Mover)
+async def test_a_stored_duplicate_ends_although_its_pipe_changes_a_column_in_each_attempt(market):
+    for reference in ("taken", "new"):
+        await market.ada.send(Mover.sell_and_move(reference))
+    assert await market.read_at_rest() == ["new"]
+    assert RUNS["taken"] == 2
+
+
 def test_only_quick_refusals_without_progress_in_a_row_make_a_key_rest():
     loop = StartLoop()
     refusal = RowRefused("taken")
