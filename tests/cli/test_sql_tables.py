@@ -5,8 +5,8 @@ import json
 
 import pytest
 
-from tests.durable.stored.sql import accounts
-from tests.durable.stored.sql.wallets import (
+from tests.stored.sql import accounts
+from tests.stored.sql.wallets import (
     hosting,
     make_wallet,
     run_sql,

@@ -15,7 +15,7 @@ import pytest
 from holon_actors import flow, flows
 from holon_actors.durable import DurableEngine
 from holon_actors.storage.postgres_script import creation_script
-from tests.durable.stored.sql import accounts
+from tests.stored.sql import accounts
 from tests.support.services.server import ServiceMissing, skip_or_fail
 
 pytestmark = [pytest.mark.system, pytest.mark.matrix]

@@ -7,8 +7,8 @@ from datetime import UTC, datetime
 
 import pytest
 
-from tests.durable.stored.sql.wallets import hosting, make_wallet
 from tests.examples.pages import REPOSITORY, blocks
+from tests.stored.sql.wallets import hosting, make_wallet
 
 pytestmark = pytest.mark.system
 
@@ -17,7 +17,7 @@ FILES = {block.saved_as: block.text for block in BLOCKS if block.saved_as}
 (MODELS,) = [block.text for block in BLOCKS if "models.Model" in block.text]
 (TIME_FIELD,) = [block.text for block in BLOCKS if "class StoredTimeField" in block.text]
 WAIT_FOR_THE_FILL = """
-        from tests.durable.stored.sql.wallets import wait_for_columns
+        from tests.stored.sql.wallets import wait_for_columns
         await wait_for_columns(os.environ["STORE"], "leader_user", table="holon_state_auction")
 """
 DJANGO = """

@@ -21,10 +21,10 @@ from holon_actors.stored.joint.leader import Batch
 from holon_actors.stored.turns.instance import Instance
 from holon_actors.stored.writes.key_state import StoredKey
 from holon_actors.testing import Simulation
-from tests.durable.stored.joint import races, test_decisions
-from tests.durable.stored.joint.transfers import Transfers
-from tests.durable.stored.scenarios import promises_hold
 from tests.planted.kit import assert_found
+from tests.stored.joint import races, test_decisions
+from tests.stored.joint.transfers import Transfers
+from tests.stored.scenarios import promises_hold
 
 # `test_right_programs.py` runs this one without a bug.
 scenario = partial(promises_hold, workload=Transfers, faults=["crash"])

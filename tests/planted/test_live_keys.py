@@ -12,10 +12,10 @@ from holon_actors.stored.live.feed import Feed
 from holon_actors.stored.live.relay import Relay
 from holon_actors.stored.live.snapshot_asks import SnapshotAsks
 from holon_actors.stored.turns.instance import Instance
-from tests.durable.stored.live import test_feed_decisions, test_followers, test_members
-from tests.durable.stored.live.boards import Boards
-from tests.durable.stored.scenarios import promises_hold
 from tests.planted.kit import assert_found
+from tests.stored.live import test_feed_decisions, test_followers, test_members
+from tests.stored.live.boards import Boards
+from tests.stored.scenarios import promises_hold
 
 # `test_right_programs.py` runs this one without a bug.
 scenario = partial(promises_hold, workload=Boards, faults=["crash"])

@@ -16,10 +16,10 @@ from holon_actors.actors.keyed.core.store_lease import StoreLease
 from holon_actors.actors.keyed.gate import LeaseGate
 from holon_actors.stored.core.rows import KeyRows
 from tests.actors.keyed import test_roster
-from tests.durable.stored import test_takeovers
-from tests.durable.stored.scenarios import promises_hold
-from tests.durable.stored.takeovers import Tallies
 from tests.planted.kit import assert_found
+from tests.stored.hosting import test_takeovers
+from tests.stored.scenarios import promises_hold
+from tests.stored.takeovers import Tallies
 
 # `test_right_programs.py` runs this one without a bug.
 scenario = partial(promises_hold, workload=Tallies, faults=["crash"])

@@ -21,13 +21,15 @@ from holon_actors.stored.core.writes import KeyWrites
 from holon_actors.stored.for_engines import calls, hosting
 from holon_actors.stored.turns import encoded_asks
 from holon_actors.stored.turns.instance import Instance
-from tests.durable.stored import book_hosts, test_engine_restarts, test_last_host
-from tests.durable.stored.book_calls import Books
-from tests.durable.stored.scenarios import promises_hold
 from tests.planted.kit import assert_found
 from tests.planted.test_roster import grants_for_ever
 from tests.planted.test_stored_actors import does_nothing, releases_at_once
 from tests.planted.test_stored_effects import applies_effects_at_once
+from tests.stored import book_hosts
+from tests.stored.book_calls import Books
+from tests.stored.for_engines import test_engine_restarts
+from tests.stored.hosting import test_last_host
+from tests.stored.scenarios import promises_hold
 
 # `test_right_programs.py` runs this one without a bug.
 scenario = partial(promises_hold, workload=Books, faults=["crash"])

@@ -15,9 +15,9 @@ from holon_actors.stored.core.transactions import Transactions
 from holon_actors.stored.history.history_serving import Histories
 from holon_actors.stored.hosting.cleanup import Cleanup
 from holon_actors.stored.inbox.waker import Waker
-from tests.durable.stored.payments import Payments
-from tests.durable.stored.scenarios import promises_hold
 from tests.planted.kit import assert_found
+from tests.stored.payments import Payments
+from tests.stored.scenarios import promises_hold
 
 # `test_right_programs.py` runs this one without a bug.
 scenario = partial(promises_hold, workload=Payments, faults=["crash"])

@@ -11,11 +11,11 @@ from holon_actors.stored.core.ids import KeyIds
 from holon_actors.stored.core.rows import KeyRows
 from holon_actors.stored.core.writes import KeyWrites
 from holon_actors.stored.turns import instance
-from tests.durable.stored import ledgers
-from tests.durable.stored.ledger_fleet import HOSTS, running_fleet
-from tests.durable.stored.test_processes import kill_host, kill_host_without_database
 from tests.planted.test_stored_actors import releases_at_once
 from tests.planted.test_stored_effects import ends_work_late, takes_each_id_for_new
+from tests.stored import ledgers
+from tests.stored.ledger_fleet import HOSTS, running_fleet
+from tests.stored.test_processes import kill_host, kill_host_without_database
 
 pytestmark = [pytest.mark.services("hosts"), pytest.mark.full, pytest.mark.timeout(600)]
 

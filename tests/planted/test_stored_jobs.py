@@ -8,9 +8,9 @@ from holon_actors.persistence.submits.job_calls import KeyCalls
 from holon_actors.storage.store import ABSENT
 from holon_actors.stored.core.rows import KeyRows
 from holon_actors.stored.core.transactions import Transactions
-from tests.durable.stored.job_desks import JobDesks
-from tests.durable.stored.scenarios import promises_hold
 from tests.planted.kit import assert_found
+from tests.stored.job_desks import JobDesks
+from tests.stored.scenarios import promises_hold
 
 # `test_right_programs.py` runs this one without a bug.
 scenario = partial(promises_hold, workload=JobDesks, faults=["crash"])

@@ -15,7 +15,7 @@ from holon_actors.cli.attach.following import followed
 from holon_actors.cli.attach.targets import Access
 from tests.cli.attach.test_dashboard import started
 from tests.cli.attach.test_stored_hosts import start, store
-from tests.durable.stored.test_roster_processes import LOOPBACK
+from tests.stored.hosting.test_roster_processes import LOOPBACK
 from tests.support.waiting import until
 
 __all__ = ["start", "store"]

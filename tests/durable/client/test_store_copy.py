@@ -18,7 +18,7 @@ from holon_actors.storage.addresses import store_at
 from holon_actors.storage.store import ABSENT, Range, StoreFailure, Write
 from tests.cli.conftest import environment, holon
 from tests.durable.bank import Account, Deposit
-from tests.durable.stored.kit import Account as StoredAccount
+from tests.stored.kit import Account as StoredAccount
 from tests.support.ports import free_ports
 
 __all__ = ["environment", "holon"]

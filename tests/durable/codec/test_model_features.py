@@ -23,7 +23,7 @@ from typing_extensions import Sentinel
 from holon_actors import ActorSystem, StoredActor, StoredDict, handler, register_message
 from holon_actors.persistence.codec import value_digest, values, wire_digest
 from holon_actors.persistence.errors import StateUnreadable
-from tests.durable.entities.test_state_format import holding, kind, read, stored
+from tests.stored.states.test_state_format import holding, kind, read, stored
 
 Hashed = Annotated[str, AfterValidator(lambda text: f"#{text}")]
 

@@ -13,7 +13,7 @@ from tests.stored.generated.records import Run
 
 _ONLY_READS = "It only reads, and stores nothing."
 _CHILDREN = "Children are plain actors, which store nothing."
-_DEPLOYS = "It needs two releases of a class, as `tests/durable/stored/sql/deploys.py` has."
+_DEPLOYS = "It needs two releases of a class, as `tests/stored/sql/deploys.py` has."
 _AS_REF = "It calls the method of the reference, which scripts use."
 NOT_GENERATED = {
     "address": _ONLY_READS,

@@ -19,7 +19,7 @@ from holon_actors.jobs import JobCancelled
 from holon_actors.persistence.rows import keys
 from holon_actors.storage.store import ABSENT, Write
 from holon_actors.testing import TestEngine
-from tests.durable.stored.sql.accounts import (
+from tests.stored.sql.accounts import (
     LEDGER,
     Account,
     Count,
@@ -29,7 +29,7 @@ from tests.durable.stored.sql.accounts import (
     list_references,
     running,
 )
-from tests.durable.stored.sql.wallets import run_sql
+from tests.stored.sql.wallets import run_sql
 
 pytestmark = pytest.mark.slow
 

@@ -7,7 +7,7 @@ import pytest
 
 from holon_actors import DurableEngine, flow
 from holon_actors.testing import Simulation
-from tests.durable.stored.kit import Account
+from tests.stored.kit import Account
 
 
 @flow(durable=True)

@@ -8,7 +8,7 @@ import pytest
 from holon_actors.viz.dashboard import keyed_api
 from holon_actors.viz.dashboard.keyed_api import KeyedCluster
 from holon_actors.viz.dashboard.routes import OwnSystem, Request
-from tests.durable.stored.kit import Account, find_outcome, simulated
+from tests.stored.kit import Account, find_outcome, simulated
 
 pytestmark = pytest.mark.slow
 

@@ -7,8 +7,8 @@ from holon_actors import ActorSystem
 from holon_actors.persistence.rows import Name
 from holon_actors.viz import Dashboard
 from tests.cli.attach import till_host
-from tests.durable.stored.kit import Account, leave_call
-from tests.durable.stored.live.rooms import Room, Watcher
+from tests.stored.kit import Account, leave_call
+from tests.stored.live.rooms import Room, Watcher
 from tests.support import guestbook
 from tests.viz.dashboard.browser import AXE, opened, violations
 from tests.viz.dashboard.conftest import TOKEN
