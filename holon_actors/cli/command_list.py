@@ -43,7 +43,7 @@ TOPICS = {
         "submit": "Submit a job to a coordinator or a store, and print its ID.",
         "jobs": "List, show, wait for, cancel or resume jobs.",
         "schedules": "List, store or delete the schedules of a store.",
-        "entities": "List, show, ask or check entities and stored actors.",
+        "entities": "List, show, ask or check stored actors.",
         "store": "Copy a store, or print the SQL that creates one.",
         "raft": "Inspect Raft groups and change their membership.",
     },

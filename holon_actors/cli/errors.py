@@ -89,11 +89,11 @@ class FlowFailed(HolonError):
 
 @wire_named("holon.EntityTypeNotFound")
 class EntityTypeNotFound(HolonError, LookupError):
-    """A store has no entities of a type, and no running engine hosts it."""
+    """A store has no stored actors of a type, and no running engine hosts it."""
 
     def __init__(self, entity_type: str, known: list[str]) -> None:
         listing = ", ".join(map(repr, known)) or "none"
-        super().__init__(f"the store has no entity type {entity_type!r}; it has {listing}")
+        super().__init__(f"the store has no stored actor {entity_type!r}; it has {listing}")
 
 
 @wire_named("holon.ItemsFailed")

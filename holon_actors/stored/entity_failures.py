@@ -18,10 +18,10 @@ class EntityFailure(NamedTuple):
 
 
 _FAILURES = {
-    AskTimeout: EntityFailure("timeout", "an entity has not replied in time"),
-    ActorNotFound: EntityFailure("unavailable", "an entity has no running host"),
-    NodeUnreachable: EntityFailure("unavailable", "the host of an entity is unreachable"),
-    MailboxFull: EntityFailure("unavailable", "too many calls wait for an entity"),
+    AskTimeout: EntityFailure("timeout", "a stored actor has not replied in time"),
+    ActorNotFound: EntityFailure("unavailable", "a stored actor has no running host"),
+    NodeUnreachable: EntityFailure("unavailable", "the host of a stored actor is unreachable"),
+    MailboxFull: EntityFailure("unavailable", "too many calls wait for a stored actor"),
     StoreUnavailable: EntityFailure("unavailable", "the store is unavailable"),
     KeyReused: EntityFailure("reused", "the id of a message was used for another message"),
 }

@@ -37,7 +37,7 @@ def name_recipient(ref: Any, message: object) -> tuple[Name, int]:
         check_id("send(ref.key)", ref.key)
     else:
         is_stored_ref = isinstance(ref, ActorRef) and ref._is_storable
-        require("send(ref)", ref, is_stored_ref, "a reference to an entity or a stored actor")
+        require("send(ref)", ref, is_stored_ref, "a reference to a stored actor or an entity")
     return Name(ref._type_name, ref.key), check_recipient_class(ref._actor_class, message)
 
 

@@ -114,7 +114,7 @@ def crash_test(
     if not points:
         raise ConfigError(
             f"the scenario has no point for the faults {kinds}: it has to submit a job, or to call"
-            " an entity, that the engine has in flows= or entities="
+            " a stored actor, that the engine has in flows= or entities="
         )
     further = []
     for point in points:

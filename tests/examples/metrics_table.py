@@ -28,7 +28,7 @@ METRICS_BY_PART: dict[str, tuple[Metric, ...]] = {
     "Mesh metrics": mesh.METRICS,
     "Coordinator metrics": coordinator.METRICS,
     "Durable job metrics": durable.METRICS,
-    "Entity metrics": (durable.DEAD_LETTERS,),
+    "Metrics of stored actors": (durable.DEAD_LETTERS,),
     "Raft metrics": raft.METRICS,
     "Consumer metrics": consumers.METRICS,
     "Redis store metrics": store_losses.METRICS,

@@ -44,9 +44,9 @@ _PAST_TENSE = {"replay": "replayed", "drop": "dropped"}  # the verbs that change
 
 _EPILOG = """
 With --store, `replay` removes a dead letter and puts its message behind those that wait for the
-entity, in one write. A job is submitted again, and becomes a dead letter again if its ID is still
-taken. No host has to be running. The `kind` of a dead letter is `message`, `reminder`, `ask` or
-`job`. A replayed ask arrives as a stored message, so its reply is discarded.
+stored actor, in one write. A job is submitted again, and becomes a dead letter again if its ID is
+still taken. No host has to be running. The `kind` of a dead letter is `message`, `reminder`, `ask`
+or `job`. A replayed ask arrives as a stored message, so its reply is discarded.
 
 With --json, `list` prints each dead letter in full.
 
@@ -92,7 +92,7 @@ def command(
     drop [ID...]    Delete the dead letters.
 
     Without an ID, `list`, `show`, `replay` and `drop` apply to all dead letters of the consumer
-    group. With --store, the dead letters are those of entities.
+    group. With --store, the dead letters are those of stored actors.
     """
     verb, ids = parse_verb("dlq", _VERBS, words)
     store = _chosen_store(store_address, options)
@@ -143,7 +143,7 @@ def _chosen_store(address: str | None, options: dict[str, Any]) -> str | None:
         return address
     for name in ("group", "dlq"):
         if options[name] is None:
-            raise click.UsageError(f"Missing option '--{name}', or '--store' for entities.")
+            raise click.UsageError(f"Missing option '--{name}', or '--store' for stored actors.")
     return None
 
 

@@ -96,7 +96,7 @@ def command(
     """Copy a store, or print the SQL that creates one.
 
     \b
-    copy SOURCE TARGET  Copy all jobs, entities and schedules into an empty store, and verify them.
+    copy SOURCE TARGET  Copy jobs, stored actors and schedules to an empty store, and verify them.
     schema [FILE]       Print the SQL that creates a store in PostgreSQL, or the tables of FILE.
 
     For `copy`, each store is the path of a SQLite file, or postgresql://... Stop all engines, hosts

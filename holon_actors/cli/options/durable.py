@@ -26,7 +26,7 @@ store_option = option(
     "--store",
     "store_address",
     metavar="ADDRESS",
-    help="Store of durable jobs and entities: the path of a SQLite file, or postgresql://...",
+    help="Store of durable jobs and stored actors: the path of a SQLite file, or postgresql://...",
 )
 
 

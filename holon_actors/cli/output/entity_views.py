@@ -30,13 +30,13 @@ def types_text(types: Sequence[admin.TypeInfo], width: int | None) -> str:
     rows = [
         {
             "type": info.type,
-            "entities": info.count,
+            "keys": info.count,
             "waiting messages": info.waiting,
             "hosts": ", ".join(map(_host_text, info.hosts)) or None,
         }
         for info in types
     ]
-    return table_text(rows, of="entity types", width=width)
+    return table_text(rows, of="stored actors", width=width)
 
 
 def _host_text(host: admin.HostSummary) -> str:
@@ -60,7 +60,7 @@ def list_text(entities: Sequence[admin.EntityInfo], width: int | None) -> str:
         if entity.error:
             row["error"] = shortened(entity.error)
         rows.append(row)
-    return table_text(rows, of="entities", width=width)
+    return table_text(rows, of="keys", width=width)
 
 
 def list_data(entities: Sequence[admin.EntityInfo]) -> list[dict[str, Any]]:
@@ -199,12 +199,10 @@ def check_text(report: admin.StateReport) -> str:
     if len(problems) > _PROBLEMS_MAX:
         lines.append(f"({len(problems) - _PROBLEMS_MAX} more: --json shows all)")
     lines += [visible(f"warning: {_problem_text(warning)}") for warning in report.warnings]
-    noun = "entity" if report.checked == 1 else "entities"
-    entities = f"{report.checked} {noun}"
     verdict = counted(len(problems), "problem") if problems else "no problems"
     if report.warnings:
         verdict += f", {counted(len(report.warnings), 'warning')}"
-    return "\n".join([*lines, f"checked {entities}: {verdict}"])
+    return "\n".join([*lines, f"checked {counted(report.checked, 'stored actor')}: {verdict}"])
 
 
 def _problem_text(problem: admin.StateProblem) -> str:

@@ -27,7 +27,7 @@ def dead_letters_in(write: Write) -> Iterator[tuple[str, str]]:
             dead_letter = DeadLetter.of(value)
             entity = Name(dead_letter.type, dead_letter.key)
             error = error_text(dead_letter.error)
-            yield str(entity), f"the {dead_letter.kind} is now a dead letter: {error}"
+            yield entity.trace_label, f"the {dead_letter.kind} is now a dead letter: {error}"
 
 
 class Change(NamedTuple):

@@ -120,7 +120,7 @@ async def _check_hosted(calls: Calls, target: KeyRef) -> None:
 
 def _explain_no_host(target: KeyRef) -> Exception:
     name = target._router.name
-    return explain_no_host(name, target._key, f"no running engine hosts the entity type {name!r}")
+    return explain_no_host(name, target._key, f"no running engine hosts the stored actor {name!r}")
 
 
 async def _follow_sends_of(asking: Instance, recipient: Name, target: KeyRef) -> float:

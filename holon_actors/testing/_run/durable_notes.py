@@ -16,6 +16,7 @@ from holon_actors.testing._text.describe import stable_line
 
 if TYPE_CHECKING:
     from holon_actors.durable.testing import Changes
+    from holon_actors.persistence.rows.entity_layouts import Name
     from holon_actors.storage.store import Write
     from holon_actors.testing._kernel.recording import RunRecorder
 
@@ -27,14 +28,14 @@ class DurableNotes:
         self._recorder = recorder
         self._changes: Changes | None = None
 
-    def note_message(self, entity: object, message: object) -> None:
+    def note_message(self, entity: Name, message: object) -> None:
         """Record the start of a turn."""
-        self._recorder.note("turn", _current_node(), str(entity), message)
+        self._recorder.note("turn", _current_node(), entity.trace_label, message)
 
-    def note_failure(self, entity: object, subject: str, error: Exception) -> None:
+    def note_failure(self, entity: Name, subject: str, error: Exception) -> None:
         """Record that a turn or a hook has failed."""
         text = stable_line(f"fails in {subject}: {error_line(error)}")
-        self._recorder.note("error", _current_node(), str(entity), text)
+        self._recorder.note("error", _current_node(), entity.trace_label, text)
 
     def note_write(self, node: str, write: Write) -> None:
         """Record what a node has changed with a write that the store has applied."""

@@ -73,5 +73,5 @@ async def test_the_errors_of_entities_have_their_statuses(tmp_path):
         assert (await post(server, "fail", "reused"))[0] == 422
         assert (await post(server, "fail", "late"))[0] == 504
         missing = await post(server, "fail", "missing")
-        assert missing == (503, "flow 'fail' failed: an entity has no running host")
+        assert missing == (503, "flow 'fail' failed: a stored actor has no running host")
         release.set()

@@ -95,7 +95,7 @@ async def test_a_consumer_warns_once_if_no_engine_hosts_an_entity(client, place,
     store = DurableEngine(":memory:", entities=hosted)
     async with RedisStreamConsumer(flow=add, store=store, **place) as consumer:
         await until(lambda: consumer.counts["done"] == 2)
-    assert caplog.text.count("no running engine hosts the entity type 'Basket'") == 1 - len(hosted)
+    assert caplog.text.count("no running engine hosts the stored actor 'Basket'") == 1 - len(hosted)
 
 
 @pytest.mark.parametrize("kind", TALLIES)

@@ -90,7 +90,7 @@ def test_an_entity_takes_part(engine):
 
 def test_a_blocking_transaction_learns_that_no_engine_hosts_its_entity(tmp_path):
     till = blocking.EntityRef.of(DurableEngine(tmp_path / "shop.db").ref(Till, "front"))
-    with pytest.raises(HolonError, match="no running engine hosts the entity type"):
+    with pytest.raises(HolonError, match="no running engine hosts the stored actor"):
         blocking.transact((till, Till.add(5)))
 
 

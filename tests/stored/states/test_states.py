@@ -135,7 +135,7 @@ async def test_an_ordinary_method_may_be_named_upgrade(world):
 def test_classes_that_cannot_work_are_rejected_at_once():
     plain = state(n=(int, 0))
     for classes, text in [
-        ([entity(plain), entity(plain)], "two entity classes"),
+        ([entity(plain), entity(plain)], "two stored actors"),
         ([entity(Line)], "'size' of Line needs a default"),
         ([entity(plain, version=2)], "upgrade"),
         ([entity(plain, lambda cls, stored, version: stored)], "never called.*version=2"),

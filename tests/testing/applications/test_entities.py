@@ -89,7 +89,9 @@ def test_a_reminder_that_is_set_again_fires_again():
 
 @pytest.mark.slow
 def test_endless_reminders_end_with_a_warning_of_the_one_that_has_not_fired():
-    with pytest.warns(UserWarning, match="reminder 'once' of entity Alarm 'ada' has not fired"):
+    with pytest.warns(
+        UserWarning, match="reminder 'once' of stored actor Alarm 'ada' has not fired"
+    ):
         crash_test_of(["forever", "next year"], lambda _: not rings)
 
 

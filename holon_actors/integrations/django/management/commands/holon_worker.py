@@ -14,9 +14,9 @@ class Command(PassingCommand):
     """`holon worker` for a project."""
 
     help = (
-        "Run the tasks, flows, schedules and entities in the tasks.py of all installed apps. It"
-        " also takes the options of `holon worker`, and --concurrency is 16 by default, or the size"
-        " of the smallest database pool."
+        "Run the tasks, flows, schedules and stored actors in the tasks.py of all installed apps."
+        " It also takes the options of `holon worker`, and --concurrency is 16 by default, or the"
+        " size of the smallest database pool."
     )
 
     def add_arguments(self, parser: ArgumentParser) -> None:
@@ -26,7 +26,7 @@ class Command(PassingCommand):
             action="append",
             metavar="NAME",
             help="Run the tasks of this queue (repeatable). By default it is 'default', to which"
-            " flows, schedules and entities belong. With --celery, it names a queue of Celery,"
+            " flows, schedules and stored actors belong. With --celery, it names a queue of Celery,"
             " and the worker also runs all that belongs to 'default'.",
         )
         parser.add_argument("--celery", help=SUPPRESS)  # `holon worker` describes this option.
