@@ -41,6 +41,7 @@ from holon_actors.util.loops.asyncio_private import (
 )
 
 if TYPE_CHECKING:
+    from holon_actors.persistence.rows.entity_layouts import Name
     from holon_actors.testing._run.idlers import Idlers
 
 
@@ -71,8 +72,8 @@ class SimLoop(VirtualTimeLoop):
     # Durable engines find their `Idlers` by this. See `holon_actors.persistence.connection.idling`.
     holon_idlers_of: Callable[[object], Idlers | None]
     # The stored actors of engines report to these.
-    holon_on_entity_message: Callable[[object, object], None]
-    holon_on_entity_failure: Callable[[object, str, Exception], None]
+    holon_on_entity_message: Callable[[Name, object], None]
+    holon_on_entity_failure: Callable[[Name, str, Exception], None]
 
     def __init__(
         self,
