@@ -192,6 +192,7 @@ async def ask_and_tell(engine: DurableEngine, client: ClusterClient, system: Act
     forward(Book.ref("a"), "a text")  # E: arg-type
     await engine.ref(Fines, "a").ask(Book.title())  # E: arg-type
     await engine.ref(Fines, "a").send(Book.title())  # E: arg-type
+    engine.ref(Fines, "a").tell(Book.title())  # E: arg-type
 
 
 async def send_plain_values[T](

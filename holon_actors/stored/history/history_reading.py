@@ -33,7 +33,11 @@ _CLOSED_WAIT_S = 0.1
 
 
 class HistoryReading:
-    """One call of `history`. The constructor raises `ConfigError`."""
+    """One call of `history`. The constructor raises `ConfigError`.
+
+    `load_event` replaces `values.load_event`. With `skips_gaps`, a read continues behind removed
+    events, and raises no `HistoryGap`.
+    """
 
     def __init__(
         self,
@@ -43,7 +47,12 @@ class HistoryReading:
         follow: bool,
         timeout: Duration | None,
         read_store: Callable[[ReadHistory], Awaitable[HistoryPage]] | None = None,
+        *,
+        load_event: Callable[..., Any] | None = None,
+        skips_gaps: bool = False,
     ) -> None:
+        self._load_event = load_event or values.load_event
+        self._skips_gaps = skips_gaps
         self._read_store = read_store  # A reader with this asks no host.
         check_integer("history(after)", after, 0)
         if last is not None:
@@ -84,7 +93,10 @@ class HistoryReading:
         else:
             return None
         if page.after != self._position:
-            raise HistoryGap(str(ref.address), self._position, page.after + 1)
+            if not self._skips_gaps:
+                raise HistoryGap(str(ref.address), self._position, page.after + 1)
+            self._position = page.after
+            self._end = min(self._end or 0, page.newest)  # A restore may have cut the history.
         self.page_start = page.after
         count = len(page.events)
         self._position += count
@@ -95,7 +107,7 @@ class HistoryReading:
         # of an object lacks the fields that its class hides, as gateways pass events on.
         by_name = isinstance(ref._actor_class, str)
         numbered = enumerate(page.events, page.after + 1)
-        return ((n, values.load_event(data, n, by_name=by_name)) for n, data in numbered)
+        return ((n, self._load_event(data, n, by_name=by_name)) for n, data in numbered)
 
     async def _ask_first_page(self) -> HistoryPage:
         cls: Any = self._ref._actor_class
