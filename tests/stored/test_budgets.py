@@ -23,7 +23,7 @@ from holon_actors import (
 from holon_actors.actors.kernel import dispatcher
 from holon_actors.actors.kernel.streams import writing
 from holon_actors.stored.joint.claim import Claim
-from holon_actors.stored.states.recorder import Recorder
+from holon_actors.stored.writes.recorder import Recorder
 from tests.actors.kernel.test_call_budgets import ROUNDS, count_calls_of_holon
 from tests.actors.keyed.test_budgets import CALLERS, QUIET
 from tests.actors.kit import virtual

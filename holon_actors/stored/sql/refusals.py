@@ -23,8 +23,8 @@ from holon_actors.errors import RowRefused
 from holon_actors.storage.store import TableBlocked
 from holon_actors.stored.core.authors import Author, Origin
 from holon_actors.stored.core.kept import Kept
+from holon_actors.stored.core.key_row import KeyRow, PastRefusals
 from holon_actors.stored.core.suspects import MessageSet
-from holon_actors.stored.sql.key_row import KeyRow, PastRefusals
 
 if TYPE_CHECKING:
     from holon_actors.stored.writes.key_state import StoredKey

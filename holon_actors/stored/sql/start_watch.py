@@ -18,8 +18,8 @@ from holon_actors.stored.core.start_loops import StartLoop
 from holon_actors.stored.inbox.wake import Wake
 
 if TYPE_CHECKING:
+    from holon_actors.stored.new_effects import Effects
     from holon_actors.stored.turns.instance import Instance
-    from holon_actors.stored.writes.new_effects import Effects
 
 
 class StartWatch:

@@ -10,18 +10,18 @@ from holon_transports.errors import CodecError
 from holon_actors.errors import RowRefused
 from holon_actors.storage.sql_tables import FILLING
 from holon_actors.storage.store import Layout
+from holon_actors.stored.core.key_row import KeyRow, PastRefusals, Values
 from holon_actors.stored.core.start_loops import StartLoop
 from holon_actors.stored.core.suspects import Suspects
 from holon_actors.stored.core.writes import StoredState
 from holon_actors.stored.sql import refusals
 from holon_actors.stored.sql.instance import TableInstance
-from holon_actors.stored.sql.key_row import KeyRow, PastRefusals, Values
 
 if TYPE_CHECKING:
     from holon_actors.stored.sql.columns import Columns
     from holon_actors.stored.sql.user_tables import UserTables
-    from holon_actors.stored.states.recorder import Recorder
     from holon_actors.stored.writes.key_state import StoredKey
+    from holon_actors.stored.writes.recorder import Recorder
 
 # So many keys are remembered that have not been loaded again. A forgotten one only repeats its
 # messages as new ones.

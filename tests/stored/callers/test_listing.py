@@ -9,7 +9,7 @@ import pytest
 
 from holon_actors import Actor, ClusterClient, ConfigError, StoredActor, blocking
 from holon_actors.durable import StateUnreadable
-from holon_actors.stored.states import state_pages
+from holon_actors.stored.hosting import state_pages
 from tests.stored.kit import Account, Ledger, simulated
 
 pytestmark = pytest.mark.slow

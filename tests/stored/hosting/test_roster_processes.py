@@ -25,7 +25,7 @@ from holon_actors.actors.kernel.actor import Actor
 from holon_actors.actors.keyed import own_socket
 from holon_actors.actors.keyed.core.entries import Entry
 from holon_actors.storage.addresses import store_at
-from holon_actors.stored.hosting.roster_rows import read_entries
+from holon_actors.stored.shared.roster_rows import read_entries
 from tests.stored.hosting import meter_host
 from tests.stored.kit import Account, Meter
 from tests.support.last_release import THIS_VERSION

@@ -15,7 +15,7 @@ from holon_actors.durable.admin import drop_messages
 from holon_actors.persistence.rows import EntityHead, Name, entity_layouts
 from holon_actors.persistence.rows.entity_layouts import PARKED_S
 from holon_actors.stored.core.rows import KeyRows
-from holon_actors.stored.writes.new_effects import make_cron_reminder
+from holon_actors.stored.new_effects import make_cron_reminder
 from holon_actors.testing import Constant, StoreProfile, TestEngine
 from tests.stored.kit import simulated
 

@@ -18,7 +18,7 @@ from math import inf
 
 from holon_actors import ActorNotFound, Entity, Rejected, StoredActor, StoredDict, handler, transact
 from holon_actors.persistence.rows import EntityHead, Name, keys
-from holon_actors.stored.hosting.roster_rows import decode_entries
+from holon_actors.stored.shared.roster_rows import decode_entries
 from holon_actors.stored.states.stored_fields import fields_and_notes
 from tests.stored.fleet import EXPECTED_ERRORS, pick, read_fields
 

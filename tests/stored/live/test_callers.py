@@ -10,7 +10,7 @@ from pydantic import BaseModel, Field
 
 from holon_actors import ConfigError, DurableEngine, Entity, Rejected, Request, handler
 from holon_actors.durable import EntityRef
-from holon_actors.stored.live import frames
+from holon_actors.stored.callers import frames
 from holon_actors.testing import TestEngine, get_effects
 from tests.stored.live.rooms import Room, Talk
 

@@ -4,9 +4,9 @@ from types import SimpleNamespace
 
 from holon_actors.storage.store import Layout, TableRow
 from holon_actors.stored.core.authors import Author
+from holon_actors.stored.core.key_row import KeyRow, PastRefusals
 from holon_actors.stored.core.start_loops import StartLoop
 from holon_actors.stored.core.suspects import Suspects
-from holon_actors.stored.sql.key_row import KeyRow, PastRefusals
 
 LAYOUT = Layout("wallet", (("cents", "bigint"),), 1)
 

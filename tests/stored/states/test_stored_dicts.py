@@ -22,7 +22,8 @@ from holon_actors import (
 )
 from holon_actors.durable import ValueTooLarge
 from holon_actors.stored.core import tables
-from holon_actors.stored.states import state_dicts, state_pages
+from holon_actors.stored.hosting import state_pages
+from holon_actors.stored.states import state_dicts
 from holon_actors.stored.states.class_codecs import make_codec
 from tests.stored.kit import find_outcome, simulated
 from tests.support.soak import runs

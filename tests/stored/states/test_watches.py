@@ -14,9 +14,9 @@ from pydantic import BaseModel, PrivateAttr
 from holon_actors import ActorSystem, StoredActor, handler
 from holon_actors.persistence.codec import values
 from holon_actors.stored.hosting import key_states
-from holon_actors.stored.states import recorder
 from holon_actors.stored.states.codec import StateCodec
 from holon_actors.stored.states.watches import Watch
+from holon_actors.stored.writes import recorder
 from tests.support.soak import runs
 
 

@@ -11,9 +11,9 @@ import pytest
 from holon_actors import ActorSystem, CodecError, DurableEngine, flow, handler
 from holon_actors.actors import PipeFailed
 from holon_actors.durable import JobUpdate
+from holon_actors.stored import new_effects as effects
 from holon_actors.stored.inbox import wake_handling
 from holon_actors.stored.turns import instance
-from holon_actors.stored.writes import new_effects as effects
 from tests.stored.kit import Account, Payer, find_outcome, simulated
 
 pytestmark = pytest.mark.slow

@@ -1,7 +1,7 @@
 """The caller's end of `Cluster.list`. It needs no store: it asks a host for one page at a time.
 
-The caller keeps the position, so any ask may be repeated on any host. `state_pages` is the other
-end.
+The caller keeps the position, so any ask may be repeated on any host. `hosting.state_pages` is the
+other end.
 """
 
 from collections.abc import AsyncGenerator, Iterator
