@@ -80,6 +80,7 @@ types: $(VENV)/.installed-dev ## check the types, strictly
 
 imports: $(VENV)/.installed-dev ## check that imports point one way
 	$(BIN)/lint-imports
+	$(BIN)/lint-imports --no-cache .ci/importlinter-stored
 
 # Not --quiet: MkDocs would then ignore its warnings, such as a broken link.
 docs: $(VENV)/.installed-dev ## build the manual as a site, in build/site

@@ -78,14 +78,14 @@ def publishes_before_the_commit(monkeypatch):
     hosts = []
     build = Histories.__init__
 
-    def build_and_list(histories, states):
-        build(histories, states)
+    def build_and_list(histories, hosted):
+        build(histories, hosted)
         hosts.append(histories)
 
     def apply_and_publish(rows, effects, *options):
         apply_effects(rows, effects, *options)
         for histories in hosts:
-            if histories._states.connection.now == rows._now and effects.events:
+            if histories._hosted.connection.now == rows._now and effects.events:
                 histories._note_stored(rows.name.key, rows.head.events, effects.events)
 
     monkeypatch.setattr(Histories, "__init__", build_and_list)

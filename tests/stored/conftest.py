@@ -4,18 +4,18 @@ import pytest
 
 from holon_actors.actors.keyed import fence, service, store_hosts
 from holon_actors.stored.for_engines import calls
-from holon_actors.stored.hosting import key_states
 from holon_actors.stored.inbox import inbox_reader
 from holon_actors.stored.turns import instance
-from holon_actors.stored.writes import key_state, outbox
+from holon_actors.stored.writes import key_services, key_state, outbox, recorder
 
 _MODULES = (
     calls,
     inbox_reader,
     instance,
+    key_services,
     key_state,
-    key_states,
     outbox,
+    recorder,
     fence,
     service,
     store_hosts,

@@ -35,7 +35,7 @@ from holon_actors.telemetry.application_spans import innermost_span
 from holon_actors.typed_values.setting_checks import checked_text
 
 if TYPE_CHECKING:
-    from holon_actors.stored.hosting.key_states import StoredStates
+    from holon_actors.stored.hosting.name_host import NameHost
     from holon_actors.stored.turns.instance import Instance
 
 _TOKEN_S = 60.0  # The row of a token outlasts the timeout of its ask by this much,
@@ -90,7 +90,7 @@ def _get_clock_of_host(target: KeyRef) -> StoreConnection | None:
     host = target._router.own_host
     if host is None or host.states is None:
         return None
-    connection = cast("StoredStates", host.states).connection
+    connection = cast("NameHost", host.states).connection
     return connection if connection.knows_clock else None
 
 
@@ -201,7 +201,7 @@ class _EntityAsk:
     def _check_not_own_key(self, asking: Instance, target: KeyRef) -> None:
         name = self._ref._name
         # A key of another store may have the same name.
-        is_own_key = asking.key.name == name and asking.key.states.host is target._router.own_host
+        is_own_key = asking.key.name == name and asking.key.hosted.host is target._router.own_host
         if is_own_key and asking.waits_for_this_code():
             error = AskDeadlock(name, type(self._message).__name__)
             error.args = (

@@ -4,6 +4,8 @@
 - `turns` has what a kind of turn decides, and `ask_turns` and `work_turns` have the kinds.
 - `writes` decides which write of a key comes next, and when a reply may leave.
 - `rows` has the key's rows as they will be after that write, and finds its next work.
+- `key_row` decides which write has the key's row in a SQL table. `authors`, `kept`, `suspects` and
+  `start_loops` decide who gets the refusal of a row, and what runs again.
 - `inbox` decides when to read the stored messages, and `ids` when to look an id up.
 - `commands` decides whether a key keeps its changes after an operator's command.
 - `batches` has the terms of transactions across keys. `lines` decides which of them share a commit,

@@ -1,5 +1,6 @@
-"""What the keys of stored actors share on a host.
+"""Builds all that a name has on a host. Start with the constructor in `name_host`.
 
-`key_states` has what belongs to one name, with its `cleanup`. `shared_store` has the connection
-that all names share, and `roster_rows` the rows in which the store lists its hosts.
+- `hosted_store` gives the store of all names its desk for transactions.
+- `table_opener` finds out whether a name has SQL tables.
+- `state_pages` answers listings, and `cleanup` does the work that no key does by itself.
 """

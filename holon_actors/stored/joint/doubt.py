@@ -15,6 +15,7 @@ from holon_actors.actors.keyed.stored_messages import TransactionNews
 from holon_actors.errors import ConfigError, RowRefused
 from holon_actors.persistence.connection import StoreConnection
 from holon_actors.persistence.rows import entity_layouts
+from holon_actors.storage.sql_tables import name_table
 from holon_actors.storage.store import TableBlocked, Write
 from holon_actors.stored.core import joint
 from holon_actors.stored.core.joint import Event, Participant, Phase
@@ -46,12 +47,12 @@ class Doubt:
         start_task: Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]],
     ) -> None:
         self.participant = participant
-        self.outcome: asyncio.Future[bool] = key.states.system.loop.create_future()
+        self.outcome: asyncio.Future[bool] = key.hosted.system.loop.create_future()
         self.refusal: RowRefused | None = None
         self.obstacle = "another writer came first"
         self.is_sent = False  # The leader has given the write to the store.
         self._key = key
-        self._states = key.states
+        self._hosted = key.hosted
         self._start_task = start_task
         self._has_table = False
         self._failed_commits = 0  # The writer's count when it has got the write.
@@ -63,14 +64,14 @@ class Doubt:
         joined = tuple(map(joint.unpack_write, others))
         self._write = write
         self._has_table = any(part.row is not None or part.inserts for part in (write, *joined))
-        writer = self._writer = self._states.choose_writer(joined)
+        writer = self._writer = _choose_writer(self._key, joined)
         self._failed_commits = writer.failed_commits
         self.is_sent = True
         self._pending = writer.write(write._replace(joined=joined), self._take_result)
 
     def wait(self, write: Write, *, has_table: bool) -> None:
         """Wait for the leader to commit the write of `key`. Any key of it may have a SQL table."""
-        system = self._states.system
+        system = self._hosted.system
         self._write = write
         self._has_table = has_table
         self._pending = system.loop.call_later(joint.LOOK_S, self._look, context=system._context)
@@ -119,7 +120,7 @@ class Doubt:
     async def _look_until_over(self) -> None:
         key = self._key
         participant = self.participant
-        connection = self._states.background
+        connection = self._hosted.background
         fences_at = connection.local_time() + joint.HOLD_S
         while not participant.is_over:
             try:
@@ -146,7 +147,20 @@ class Doubt:
         While a joint write waits for a row of a table, it keeps this key's head locked. The fence
         then waits too, and must not hold up the other writes of the shared connection.
         """
-        states = self._states
-        writer = states.store.open_writer("fences") if self._has_table else states.background
+        hosted = self._hosted
+        writer = hosted.store.open_writer("fences") if self._has_table else hosted.background
         stamp = entity_layouts.make_command_version(unchanged.expected, unchanged.stamp)
         return writer.write(unchanged._replace(stamp=stamp))
+
+
+def _choose_writer(key: StoredKey, joined: Sequence[Write]) -> StoreConnection:
+    """Return the connection for a joint write of a key and some others.
+
+    A lock on another class's table must not hold up the key's own connection, which the keys
+    outside of transactions need too.
+    """
+    own_table = name_table(key.name.type)
+    for write in joined:
+        if write.inserts or (write.row is not None and write.row.layout.name != own_table):
+            return key.hosted.store.open_writer("joint writes")
+    return key.services.writer

@@ -12,6 +12,6 @@ On the host:
 In the caller's process:
 
 - `relay` polls for all followers of a key, and `snapshot_asks` asks for their snapshots.
-- `follower` is one call of `follow`, and `frames` makes server-sent events of it.
+- `follower` is one call of `follow`. `callers.frames` makes server-sent events of it.
 - `items` decodes an item once for all followers, where that is safe.
 """

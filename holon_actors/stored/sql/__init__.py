@@ -4,7 +4,7 @@ A column gets its name once it is complete. From then on, each host keeps it rig
 class. So a query is right, or it fails.
 
 - `column_types` and `columns` turn the fields of a state into the values of a row.
-- `table_rows` gives each key a `key_row`, which decides which write has the key's row.
+- `table_rows` gives each key a `core.key_row`, which decides which write has the key's row.
 - `instance` notes the author of each change, and `refusals` finds the message that a table has
   refused. `start_watch` finds the messages that would restart a key for ever.
 - `status` decides what to create, fill, keep or refuse. `inspector` finds the facts for that, and

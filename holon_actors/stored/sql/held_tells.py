@@ -67,7 +67,7 @@ class TellHolder:
         instance = self._instance
         key = instance.key
         if recipient is instance.cell and instance.is_stopping:
-            recipient = key.states.host.make_ref(key.name.key)  # The next actor gets it.
+            recipient = key.hosted.host.make_ref(key.name.key)  # The next actor gets it.
         try:
             context.run(recipient.tell, message, sender)
         except Exception as error:  # noqa: BLE001  # Its handler has ended, and cannot get it.

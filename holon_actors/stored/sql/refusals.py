@@ -46,8 +46,8 @@ def settle_refusal(
         if author.work is not None:
             past.suspects.add_work(author.work, None)
     if isinstance(error, TableBlocked):
-        assert key.states.table is not None
-        key.states.table.look_soon()  # The host has to refuse the class.
+        assert key.services.tables is not None
+        key.services.tables.look_soon()  # The host has to refuse the class.
         _logger.warning(_LOSS, key.address, error)
         return ActorStopped(key.address, "restarted", RuntimeError(str(error)))
     causes = row.authors.list_causes()
@@ -63,13 +63,13 @@ def settle_refusal(
         _logger.error(_LOSS, key.address, error)
     if withdrawn:
         past.loop.note_progress()  # Their next runs are their last.
-    past.loop.note_refusal(error, key.states.clock())
+    past.loop.note_refusal(error, key.hosted.clock())
     return ActorStopped(key.address, "restarted", error)
 
 
 def _put_back_kept(key: StoredKey, row: KeyRow, past: PastRefusals, *, is_sure: bool) -> list[Kept]:
     """Hold the kept messages for the key's next actor, and return them."""
-    host = key.states.host
+    host = key.hosted.host
     if host.has_lost(key.name.key):
         return []
     withdrawn = row.kept.withdraw_all()
@@ -122,10 +122,10 @@ def begin_next_load(key: StoredKey, past: PastRefusals, row_version: int) -> Non
         is_found = perhaps_stored.take(pending.message, pending.reply)
         return is_found and past.suspects.messages.take(pending.message, pending.reply)
 
-    host = key.states.host
+    host = key.hosted.host
     host.reject_held(key.name.key, is_perhaps_stored)
     # The other messages have been dropped meanwhile, as when their callers have left.
     held = [(pending.message, pending.reply) for pending in host.slots[key.name.key].held or ()]
     past.suspects.messages.keep_only(held)
     past.loop.tells.keep_only(held)
-    past.loop.begin_load(key.address, key.states.clock())
+    past.loop.begin_load(key.address, key.hosted.clock())

@@ -88,4 +88,4 @@ class StartWatch:
         is_starting = not has_started(cell) and cell.state is not State.STOPPING
         origin = Origin.OTHER if author is None else author.origin
         stems_from_start = is_starting or origin in (Origin.START, Origin.TELL_OF_START)
-        return stems_from_start and self._loop.is_young(self._instance.key.states.clock())
+        return stems_from_start and self._loop.is_young(self._instance.key.hosted.clock())

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from typing import TYPE_CHECKING, Any
 
 from holon_transports.errors import CodecError
@@ -15,11 +15,12 @@ from holon_actors.stored.core.start_loops import StartLoop
 from holon_actors.stored.core.suspects import Suspects
 from holon_actors.stored.core.writes import StoredState
 from holon_actors.stored.sql import refusals
-from holon_actors.stored.sql.instance import TableInstance
 
 if TYPE_CHECKING:
+    from holon_actors.stored.actor import StoredActor
     from holon_actors.stored.sql.columns import Columns
     from holon_actors.stored.sql.user_tables import UserTables
+    from holon_actors.stored.turns.instance import Instance
     from holon_actors.stored.writes.key_state import StoredKey
     from holon_actors.stored.writes.recorder import Recorder
 
@@ -37,12 +38,12 @@ class TableRows:
     def __init__(
         self,
         columns: Columns,
-        user_tables: UserTables | None = None,
-        make_instance: type[TableInstance] = TableInstance,
+        user_tables: UserTables | None,
+        instance_class: Callable[[StoredActor[Any], StoredKey, Recorder, TableRows], Instance],
     ) -> None:
         self.columns = columns
         self.user_tables = user_tables
-        self.make_instance = make_instance
+        self._instance_class = instance_class
         # What the host knows of its table at present.
         self.layout: Layout | None = None  # This is None while no rows are written.
         self.is_filling = self.has_constraints = False
@@ -116,6 +117,12 @@ class TableRows:
         )
         row.stage(loaded.row)  # The key's next write of its state has these values.
         return row
+
+    def make_instance(
+        self, actor: StoredActor[Any], key: StoredKey, recorder: Recorder
+    ) -> Instance:
+        """Return what runs the handlers of an actor object whose key has a row."""
+        return self._instance_class(actor, key, recorder, self)
 
     def note_refusal(self, key: StoredKey, error: RowRefused, *, is_sure: bool) -> BaseException:
         """Act on the refusal of a key's write, and return the error with which the key closes.

@@ -7,6 +7,7 @@ often read gets one. Each read adds to its *credit* for that, and each write tak
 
 from __future__ import annotations
 
+import logging
 import time
 from contextlib import suppress
 from math import inf
@@ -36,6 +37,10 @@ _LARGE_BYTES = 1_000
 _READS_IN_A_ROW = 32
 _TIMED_BYTES = 20_000  # A smaller state is never slow to encode.
 _BEHIND_SHARE = 0.2  # With `save_every`, this share of a checkpoint's entries ends the interval.
+_SLOW_ENCODING_S = 0.005
+_SLOW_ENCODINGS = 3  # A single one may have met the garbage collector.
+
+_logger = logging.getLogger("holon_actors.durable")
 
 
 def explain_slow_state(size: int, seconds: float) -> str:
@@ -44,6 +49,21 @@ def explain_slow_state(size: int, seconds: float) -> str:
         f"serializing its state of {size:,} bytes takes {seconds:.3f} s, so keep its many entries"
         " in a StoredDict, make it smaller, or use save_every"
     )
+
+
+class SlowEncodings:
+    """Warns, once for a name, if its states are slow to serialize."""
+
+    def __init__(self) -> None:
+        self._slow_count = 0  # So many encodings of large states in a row were slow.
+
+    def note(self, address: object, size: int, cpu_s: float) -> None:
+        """Note that the state of the key at an address has been serialized."""
+        if self._slow_count >= _SLOW_ENCODINGS:
+            return
+        self._slow_count = self._slow_count + 1 if cpu_s >= _SLOW_ENCODING_S else 0
+        if self._slow_count == _SLOW_ENCODINGS:
+            _logger.warning("%s: %s", address, explain_slow_state(size, cpu_s))
 
 
 class Recorder:
@@ -80,10 +100,10 @@ class Recorder:
     def __init__(
         self, key: StoredKey, stored: StoredState, rows: KeyRows, tables: KeyTables | None
     ) -> None:
-        states = key.states
-        codec = self._codec = states.codec
+        hosted = key.hosted
+        codec = self._codec = hosted.codec
         self._key = key
-        table_rows = None if states.table is None else states.table.rows
+        table_rows = None if key.services.tables is None else key.services.tables.rows
         self._columns = None if table_rows is None else table_rows.columns
         self._credit = self._reads = 0
         self._default_share = 0.0  # The entries of a default state do not count as changes.
@@ -91,14 +111,14 @@ class Recorder:
         self._actor: Any = None
         self.dicts: StateDicts | None = None
         if tables is not None:
-            new_id = states.connection.new_row_version
+            new_id = hosted.connection.new_row_version
             self.dicts = StateDicts(key.name, codec.entry_codecs, tables, new_id)
         if stored.version:
             self.state, self._unknown = codec.load(
                 key.name,
                 stored.data,
                 stored.version,
-                baseline=states.baseline.names,
+                baseline=hosted.baseline.names,
                 open_dict=None if self.dicts is None else self.dicts.open_dict,
             )
         else:
@@ -159,7 +179,7 @@ class Recorder:
                 watch = None
             elif dicts is None or not dicts.signal.is_set:
                 self._credit = _CREDIT_MAX
-                if self._key.states.checks_watches:
+                if self._key.services.checks_watches:
                     self._check_unchanged(state)
                 return self.data
             self._watch = None  # That also has to hold if the encoding raises.
@@ -194,7 +214,10 @@ class Recorder:
         max_bytes = max(len(self._key.writes.data), STATE_BYTES_MAX)
         began_s = time.thread_time()
         data = self._codec.dump(self._actor.state, self._unknown, max_bytes=max_bytes, links=links)
-        self._key.states.note_encoding(self._key, len(data), time.thread_time() - began_s)
+        services = self._key.services
+        if not services.interval.exists:
+            cpu_s = time.thread_time() - began_s
+            services.slow_encodings.note(self._key.address, len(data), cpu_s)
         return data
 
     def _make_watch(self, state: Any) -> Watch:
@@ -236,7 +259,7 @@ class Recorder:
         if dicts.is_changed(state):
             dicts.encode(state, other_objects)
         # With `save_every`, a refusal would drop changes that have been confirmed.
-        is_limited = dicts.must_apply and not self._key.states.interval.exists
+        is_limited = dicts.must_apply and not self._key.services.interval.exists
         if is_limited and dicts.measure_staged() > 1 + self._default_share:
             raise values.ValueTooLarge(
                 f"{self._codec.subject} has changed more than {CHANGED_ENTRIES_MAX:,} entries or"

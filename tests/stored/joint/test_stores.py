@@ -10,7 +10,7 @@ import pytest
 import sqlalchemy as sa
 
 from holon_actors import ActorSystem, Rejected, RowRefused, transact
-from holon_actors.stored.hosting.key_states import StoredStates
+from holon_actors.stored.joint import doubt
 from holon_actors.viz import TraceRecorder
 from tests.stored.kit import Account, Payer
 from tests.stored.ledgers import Purse
@@ -138,10 +138,10 @@ async def test_a_fence_behind_a_locked_row_holds_up_no_other_key(postgres_url):
 async def test_a_fence_without_a_table_needs_no_free_connection(postgres, postgres_url, caplog):
     may_commit = asyncio.Event()
 
-    def choose_late_writer(states, _joined):
+    def choose_late_writer(key, _joined):
         async def commit(write):
             await may_commit.wait()
-            return await states.writer.write(write)
+            return await key.services.writer.write(write)
 
         def begin_commit(write, on_done):
             task = asyncio.create_task(commit(write))
@@ -155,7 +155,7 @@ async def test_a_fence_without_a_table_needs_no_free_connection(postgres, postgr
         asks = [(keys.ref(cls, "ada"), Account.add(1)) for cls in (Account, Payer)]
         await transact(*asks)
         postgres.sql(f"ALTER DATABASE {postgres_url.rpartition('/')[2]} ALLOW_CONNECTIONS false")
-        with mock.patch.object(StoredStates, "choose_writer", choose_late_writer):
+        with mock.patch.object(doubt, "_choose_writer", choose_late_writer):
             paying = asyncio.create_task(transact(*asks))
             await until(lambda: "gives up a transaction" in caplog.text)
             may_commit.set()

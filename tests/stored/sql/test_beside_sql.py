@@ -117,7 +117,7 @@ async def test_a_host_without_keys_has_no_connection_for_each_table(postgres_url
             yield host
 
     async with working("first"), working("second") as second:
-        tables = [states.table for states in second.system._keyed_actors.list_states()]
+        tables = [states.tables.keeper for states in second.system._keyed_actors.list_states()]
         await until(lambda: all(table.is_checked for table in tables))
         query = "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'second'"
         assert run_sql(postgres_url, query)[0][0] <= 3
@@ -259,7 +259,7 @@ async def indexing(store, index="(title, key)"):
     async with hosting(store, Article) as host:
         await host.ref("news").ask(Article.view(), timeout=30)
         run_sql(store, f"CREATE INDEX ON holon_state_article {index}")
-        await until(lambda: host.states.table_rows.limited_positions)
+        await until(lambda: host.states.services.table_rows.limited_positions)
         yield host
 
 
@@ -305,7 +305,7 @@ async def test_a_long_text_that_an_index_takes_costs_later_messages_nothing(post
         with connect(postgres_url) as migration, migration.transaction():
             migration.execute("LOCK holon_state_article")
             views = [asyncio.ensure_future(news.ask(Article.view(), timeout=30)) for _ in range(3)]
-            actor = host.states.host.slots["news"].state.instance.actor
+            actor = host.states.hosted.host.slots["news"].state.instance.actor
             await until(lambda: actor.state.views == 4)  # No message has waited for a write.
         assert await asyncio.gather(*views) == [2, 3, 4]
 

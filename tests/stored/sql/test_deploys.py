@@ -78,7 +78,7 @@ async def test_a_key_that_no_database_takes_costs_no_other_key_its_write(store_u
     await store_keys(store_url, Plain, ada=1)
     with closing(store_at(store_url)) as store:
         async with hosting(store_url, Plain) as host:
-            (row,) = await host.states.background.get([Name("Wallet", "ada").head])
+            (row,) = await host.states.hosted.background.get([Name("Wallet", "ada").head])
         head = EntityHead.of(row.value)
         head.key = "\ud800"
         await store.commit([Write(Name("Wallet", head.key).head, ABSENT, 1, head.packed())])
@@ -164,7 +164,7 @@ async def test_code_that_would_leave_a_column_wrong_is_refused_until_the_drop(st
         await until(lambda: host.states.table_refusal)
         assert reason in host.states.table_refusal
         assert host.states.table_refusal in await describe(host)
-        assert not host.states.host.ownership.serving
+        assert not host.states.hosted.host.ownership.serving
         run_sql(store_url, f"ALTER TABLE {TABLE} DROP COLUMN cents")
         await until(lambda: host.states.table_refusal is None)
         assert await host.put("ada", mail="a@b") > 0

@@ -86,7 +86,8 @@ def holding(database, statement):
 
 
 def count_failed_commits(engine):
-    return sum(each.writer.failed_commits for each in engine.system._keyed_actors.list_states())
+    name_hosts = engine.system._keyed_actors.list_states()
+    return sum(name_host.services.writer.failed_commits for name_host in name_hosts)
 
 
 # --- locks ---

@@ -111,7 +111,7 @@ async def test_a_unique_index_lets_one_of_many_keys_have_a_value(store_url):
     async with hosting(store_url, Wallet) as host:
         await host.put("first", cents=1)
         run_sql(store_url, UNIQUE_MAIL)
-        await until(lambda: host.states.table_rows.has_constraints)
+        await until(lambda: host.states.services.table_rows.has_constraints)
         claims = [host.put(f"k{number}", mail="a@b", cents=7) for number in range(10)]
         others = [host.put(f"k{number}") for number in range(10)]
         outcomes = await asyncio.gather(*claims, *others, return_exceptions=True)
@@ -127,7 +127,7 @@ async def test_a_constraint_costs_a_key_with_save_every_no_confirmed_change(stor
         await host.put("ada", mail="a@b")
         await host.put("eve", cents=1)
         run_sql(store_url, UNIQUE_MAIL)
-        await until(lambda: host.states.table_rows.has_constraints)
+        await until(lambda: host.states.services.table_rows.has_constraints)
         await host.put("ada")
         with pytest.raises(RowRefused):
             await host.put("eve", mail="a@b", cents=2)

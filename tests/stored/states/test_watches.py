@@ -13,7 +13,6 @@ from pydantic import BaseModel, PrivateAttr
 
 from holon_actors import ActorSystem, StoredActor, handler
 from holon_actors.persistence.codec import values
-from holon_actors.stored.hosting import key_states
 from holon_actors.stored.states.codec import StateCodec
 from holon_actors.stored.states.watches import Watch
 from holon_actors.stored.writes import recorder
@@ -179,12 +178,12 @@ async def test_states_that_are_slow_to_serialize_get_one_warning(
     monkeypatch, caplog, slow_s, count
 ):
     monkeypatch.setattr(recorder, "_TIMED_BYTES", 1_000)
-    monkeypatch.setattr(key_states, "_SLOW_ENCODING_S", slow_s)
+    monkeypatch.setattr(recorder, "_SLOW_ENCODING_S", slow_s)
     async with ActorSystem("shop") as system:
         system.cluster.host(Order, store=":memory:")
         for key in "ab" * 5:
             await system.cluster.ref(Order, key).ask(Order.add(1))
-    texts = [record.getMessage() for record in caplog.records if record.module == "key_states"]
+    texts = [record.getMessage() for record in caplog.records if record.module == "recorder"]
     assert len(texts) == count
     assert all("bytes takes" in text and "StoredDict" in text for text in texts)
 
