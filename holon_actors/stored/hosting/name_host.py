@@ -4,7 +4,7 @@ A *name* is that of a stored class. The constructor of `NameHost` shows each par
 No part gets the `NameHost` itself. The host of keyed actors knows it as `KeyStates`, which has the
 docstrings of its methods.
 
-Transactions, followers and SQL tables are imported at their first use, for a fast start.
+Transactions, followers, listings and SQL tables are imported at their first use, for a fast start.
 """
 
 from __future__ import annotations
@@ -38,7 +38,6 @@ from holon_actors.stored.actor import StoredActor
 from holon_actors.stored.history.history_serving import Histories
 from holon_actors.stored.hosting.cleanup import Cleanup
 from holon_actors.stored.hosting.hosted_store import HostedStore
-from holon_actors.stored.hosting.state_pages import StatePages
 from holon_actors.stored.hosting.table_opener import TableOpener
 from holon_actors.stored.inbox.wake import Wake, hide_wakes
 from holon_actors.stored.shared.hosted_name import HostedName
@@ -58,6 +57,7 @@ if TYPE_CHECKING:
     from holon_actors.actors.keyed.host import Host
     from holon_actors.stored.for_engines.driven_hosts import DrivenHosts
     from holon_actors.stored.for_engines.surroundings import Surroundings
+    from holon_actors.stored.hosting.state_pages import StatePages
     from holon_actors.stored.joint.desk import Desk
     from holon_actors.stored.live.feeds import Feeds
     from holon_actors.stored.turns.instance import Instance
@@ -86,7 +86,7 @@ class NameHost:
         # The features.
         self.histories = Histories(hosted)
         self.feeds: Feeds | None = None  # The first follower makes these.
-        self._pages = StatePages(hosted)
+        self._pages: StatePages | None = None  # The first listing makes these.
         self._cleanup = Cleanup(hosted, lambda: self.services.jobs, self._wake)
         features = Features(
             answer_probe=_answer_probe,
@@ -198,6 +198,10 @@ class NameHost:
 
     def list_states(self, request: ListStates, reply: Any) -> None:
         """See `KeyStates`."""
+        if self._pages is None:
+            from holon_actors.stored.hosting.state_pages import StatePages  # noqa: PLC0415
+
+            self._pages = StatePages(self.hosted)
         self._start_task(self._pages.answer(request, reply))
 
     # --- followers ---
