@@ -15,6 +15,7 @@ from pathlib import Path
 from holon_actors.storage.store import with_joined
 from holon_actors.testing import TestEngine
 from tests.stored.generated.interpreter import Session, work
+from tests.stored.generated.programs import POISON
 from tests.stored.generated.records import Run
 from tests.stored.generated.world import World, recording
 from tests.support.virtual_time import run_virtual
@@ -25,13 +26,18 @@ class InTestEngine:
 
     def execute(self, program, is_waiting):
         """Return the record of a run, without the faults and the crowd of the program."""
-        program = replace(program, faults=[], crowd=[], host_count=1, commit_s=0.0)
+        actions = [action for action in program.actions if not _has_poison(action)]
+        program = replace(program, actions=actions, faults=[], crowd=[], host_count=1, commit_s=0.0)
         session = Session(Run(program))
         with tempfile.TemporaryDirectory() as directory:
             path = Path(directory, "store.db")
             with closing(sqlite3.connect(path)) as database, recording(session):
                 run_virtual(_EngineWorld(session, path, database).play(is_waiting))
         return session.run
+
+
+def _has_poison(action):
+    return any(step.op == POISON for script in action.scripts[0].walk() for step in script.steps)
 
 
 class _EngineWorld(World):

@@ -6,6 +6,7 @@ attempt. `records.py` explains these words.
 
 import asyncio
 import functools
+import itertools
 import sys
 import types
 from collections.abc import AsyncIterator
@@ -14,6 +15,7 @@ from dataclasses import dataclass, field
 
 from holon_actors import (
     ConfigError,
+    Entity,
     FlowTimeout,
     Rejected,
     StoredActor,
@@ -31,6 +33,9 @@ TIMEOUT_S = 30
 TAKEN = "taken"  # Each unique index has this value from the start.
 _ATTEMPTS_MAX = 1500
 _PERIODIC_ATTEMPTS = 3
+_CRASHES_MAX = 10  # After so many, a poison script is harmless, so that the run ends.
+_LARGE_STATE = " " * 1_200
+_LARGE_ITEM = " " * 600_000
 # An error would keep such a script's key from starting, or reach no caller. So these catch the
 # `ConfigError` of a step, and continue.
 _CATCHING = ("constructor", "started", "snapshot", "task")
@@ -46,11 +51,22 @@ class State:
     count: int = 0  # The length of the log, for a column.
     mail: str | None = None
     job: str | None = None  # The id of the key's latest job.
+    padding: str = ""
 
 
 @dataclass
 class StateWithDict(State):
     entries: StoredDict[str, str] = field(default_factory=StoredDict)
+
+
+@dataclass
+class LaterState(State):
+    newest: str | None = None  # The token of the latest `set` that the later release has run.
+
+
+@dataclass
+class LaterStateWithDict(StateWithDict):
+    newest: str | None = None
 
 
 @dataclass
@@ -62,7 +78,7 @@ class Line:
 @dataclass
 class JobOrder:
     token: str
-    asked_script: int | None
+    called_scripts: list[int]
     wait_s: float | None
 
 
@@ -73,12 +89,16 @@ class Session:
 
     def __init__(self, run):
         self.run = run
-        self.classes = {
-            letter: make_class(letter, actor_class)
-            for letter, actor_class in run.program.classes.items()
-        }
+        classes = run.program.classes
+        self.releases = [
+            {letter: make_class(letter, classes[letter], release) for letter in classes}
+            for release in (0, 1)
+        ]
+        self.classes = self.releases[0]  # All callers have these.
         self.job_tokens = {}  # The token of each job's `submit`, by the id of the job.
         self.clock = None  # The world sets this function, which returns the seconds of the run.
+        self.crash_host = None  # And this one, which takes the name of an actor system.
+        self.next_actor_number = itertools.count().__next__
         self._tried = set()
 
     @contextmanager
@@ -101,17 +121,20 @@ class Session:
         return caller.ref(self.classes[letter], name)
 
     def make_message(self, script, cause):
-        cls = self.classes[script.key[0]]
-        method = cls.run_async if script.is_async else cls.run_plain
-        method = {"concurrent": cls.run_concurrently, "stream": cls.run_stream}.get(
-            script.kind, method
-        )
+        method = Interpreter.run_async if script.is_async else Interpreter.run_plain
+        if script.kind == "concurrent":
+            method = InterleavingInterpreter.run_concurrently
+        elif script.kind == "stream":
+            method = InterleavingInterpreter.run_stream
         return method(self.run.script_numbers[script], cause)
 
-    async def call(self, scripts, cause, caller=None, *, has_id=False, is_repeated=False):
+    async def call(
+        self, scripts, cause, caller=None, *, has_id=False, is_repeated=False, timeout_s=None
+    ):
         """Make the call that the kind of the scripts asks for, and record how it ends."""
         run = self.run
         call = Call(scripts, cause, has_id, is_repeated, run.next_tick(), self.clock())
+        call.timeout_s = timeout_s
         run.calls.append(call)
         try:
             call.result = await self._send(call, caller)
@@ -128,15 +151,16 @@ class Session:
         messages = [self.make_message(script, call.cause) for script in call.scripts]
         call_id = call.cause.strip("<>") if call.has_id else None
         # The ask of a script ends before the call that waits for that script.
-        timeout_s = TIMEOUT_S / 2 if caller is None else TIMEOUT_S
+        timeout_s = call.timeout_s or (TIMEOUT_S / 2 if caller is None else TIMEOUT_S)
         match call.kind:
             case "transact":
                 asks = zip(refs, messages, strict=True)
-                return await transact(*asks, id=call_id, timeout=TIMEOUT_S)
+                return await transact(*asks, id=call_id, timeout=call.timeout_s or TIMEOUT_S)
             case "stored":
                 return await refs[0].send(messages[0], id=call_id)
             case "stream":
-                (item,) = [item async for item in refs[0].stream(messages[0], timeout=timeout_s)]
+                items = refs[0].stream(messages[0], timeout=timeout_s)
+                ((item, call.item_tick),) = [(item, self.run.next_tick()) async for item in items]
                 return item
             case _:
                 return await refs[0].ask(messages[0], timeout=timeout_s, id=call_id)
@@ -146,20 +170,24 @@ class Session:
 async def work(order: JobOrder) -> int:
     session = Session.current
     session.run.started_jobs.add(order.token)
-    if order.asked_script is not None:
-        script = session.run.scripts[order.asked_script]
-        with suppress(Exception):  # The model judges the attempts of this ask.
-            await session.make_ref(script.key).ask(session.make_message(script, order.token))
+    for number in order.called_scripts:
+        script = session.run.scripts[number]
+        ref = session.make_ref(script.key)
+        call = ref.send if script.kind == "job_send" else ref.ask
+        with suppress(Exception):  # The model judges the attempts of this call.
+            await call(session.make_message(script, order.token))
     if order.wait_s is not None:
-        try:
-            event = await flows.wait_for_event("go", str, timeout=order.wait_s)
-        except FlowTimeout:
-            event = None
-        session.run.job_events[order.token] = event
+        events = []
+        with suppress(FlowTimeout):
+            events.append(await flows.wait_for_event("go", str, timeout=order.wait_s))
+            events.append(await flows.wait_for_event("go", str, timeout=1))
+        session.run.job_events[order.token] = events
     return 1
 
 
 class Interpreter[S](StoredActor[S]):
+    release = 0
+
     @handler
     def run_plain(self, number: int, cause: str) -> int | None:
         return _finish_at_once(self.perform(number, cause))
@@ -167,14 +195,6 @@ class Interpreter[S](StoredActor[S]):
     @handler
     async def run_async(self, number: int, cause: str) -> int | None:
         return await self.perform(number, cause)
-
-    @handler(concurrent=16)
-    async def run_concurrently(self, number: int, cause: str) -> int | None:
-        return await self.perform(number, cause)
-
-    @handler(concurrent=16)
-    async def run_stream(self, number: int, cause: str) -> AsyncIterator[int | None]:
-        yield await self.perform(number, cause)
 
     @handler
     def take_update(self, number: int, cause: str, update: JobUpdate[int]) -> None:
@@ -213,6 +233,10 @@ class Interpreter[S](StoredActor[S]):
     def program_key(self):
         return f"{type(self).__name__[0]}/{self.key}"
 
+    @functools.cached_property
+    def actor_number(self):
+        return Session.current.next_actor_number()
+
     def look(self):
         entries = dict(getattr(self.state, "entries", {}).items())
         return View(tuple(self.state.log), entries, self.last_event)
@@ -233,6 +257,18 @@ class Interpreter[S](StoredActor[S]):
         run = Session.current.run
         hook = run.program.get_class(self.program_key).find_hook(kind)
         await self.perform(run.script_numbers[hook], None)
+
+
+class InterleavingInterpreter[S](Interpreter[S]):
+    """An `Entity` cannot have these handlers."""
+
+    @handler(concurrent=16)
+    async def run_concurrently(self, number: int, cause: str) -> int | None:
+        return await self.perform(number, cause)
+
+    @handler(concurrent=16)
+    async def run_stream(self, number: int, cause: str) -> AsyncIterator[int | None]:
+        yield await self.perform(number, cause)
 
 
 def _finish_at_once(coroutine):
@@ -259,6 +295,8 @@ class _Performance:
             tick=self.run.next_tick(),
             time_s=session.clock(),
             members=actor.members,
+            actor=actor.actor_number,
+            release=actor.release,
         )
         self.run.add_attempt(self.attempt)
         self.run.last_activity_s = self.attempt.time_s
@@ -341,8 +379,13 @@ class _Performance:
     # --- the state and its rows ---
 
     def do_set(self, done):
-        self.actor.state.log.append(done.token)
-        self.actor.state.count += 1
+        state = self.actor.state
+        state.log.append(done.token)
+        state.count += 1
+        if self.actor.release:
+            state.newest = done.token
+        if self.run.program.has_option(self.attempt.key, "large_state"):
+            state.padding = _LARGE_STATE
 
     def do_put(self, done):
         self.actor.state.entries[done.step.name] = done.token
@@ -374,7 +417,7 @@ class _Performance:
         self.actor.emit(done.token)
 
     def do_broadcast(self, done):
-        self.actor.broadcast(done.token)
+        self.actor.broadcast(done.token + _LARGE_ITEM * done.step.is_large)
 
     def do_refresh_followers(self, done):
         self.actor.refresh_followers()
@@ -418,9 +461,9 @@ class _Performance:
     # --- jobs ---
 
     def do_submit(self, done):
-        update, *asks = done.step.scripts
+        update, *called = done.step.scripts
         numbers = self.run.script_numbers
-        order = JobOrder(done.token, numbers[asks[0]] if asks else None, done.step.seconds)
+        order = JobOrder(done.token, [numbers[script] for script in called], done.step.seconds)
         cls = type(self.actor)
         method = cls.take_update_async if update.is_async else cls.take_update
         then = functools.partial(method, numbers[update], done.token)
@@ -460,6 +503,13 @@ class _Performance:
     def do_stop(self, done):
         self.actor.stop()
 
+    def do_crash(self, done):
+        attempts = self.run.get_attempts(self.attempt.script, self.attempt.cause)
+        if len(attempts) > _CRASHES_MAX:
+            return None
+        self.session.crash_host(self.actor.system.name)
+        return asyncio.Event().wait()
+
     def do_raise(self, done):
         raise Bug(self.attempt.number)
 
@@ -483,17 +533,20 @@ CLASS_KEYWORDS = {
     "idle_timeout": {"idle_timeout": 0.5},
     "raises": {"raises": Bug},
 }
-_TRAITS = (*OPTIONS, *HOOKS, *(f"async {kind}" for kind in HOOKS))
+LATER_KEYWORDS = {"columns": ["count", "mail", "newest"]}
+# The order decides the names of the classes, and so the hosts of the keys in `found/`.
+_TRAITS = (*OPTIONS[:9], *HOOKS, *(f"async {kind}" for kind in HOOKS), *OPTIONS[9:])
 
 
-def make_class(letter, actor_class):
+def make_class(letter, actor_class, release):
     """Return the subclass of `Interpreter` that has the options and hooks of a program's class."""
     hooks = [f"async {hook.kind}" if hook.is_async else hook.kind for hook in actor_class.hooks]
-    return _make_class(letter, frozenset([*actor_class.options, *hooks]))
+    is_later = release == 1 and "new_columns" in actor_class.options
+    return _make_class(letter, frozenset([*actor_class.options, *hooks]), is_later)
 
 
 @functools.cache
-def _make_class(letter, traits):
+def _make_class(letter, traits, is_later):
     # The name decides on which host a key runs, so it must not depend on earlier runs.
     name = f"{letter}{sum(1 << _TRAITS.index(trait) for trait in traits)}"
     keywords = {}
@@ -501,12 +554,20 @@ def _make_class(letter, traits):
         if option in traits:
             keywords |= option_keywords
     body = {"__module__": __name__}
+    state_class = StateWithDict if "dict" in traits else State
+    if is_later:
+        keywords |= LATER_KEYWORDS | {"name": name}
+        name = f"{name}Later"
+        body["release"] = 1
+        state_class = LaterStateWithDict if "dict" in traits else LaterState
     for kind in HOOKS:
         if kind in traits or f"async {kind}" in traits:
             method_name = "__init__" if kind == "constructor" else kind
             body[method_name] = _make_hook(kind, is_async=kind not in traits)
-    base = Interpreter[StateWithDict if "dict" in traits else State]
-    cls = types.new_class(name, (base,), keywords, lambda namespace: namespace.update(body))
+    bases = (InterleavingInterpreter[state_class],)
+    if "entity" in traits:
+        bases = (Interpreter[state_class], Entity[state_class])
+    cls = types.new_class(name, bases, keywords, lambda namespace: namespace.update(body))
     setattr(sys.modules[__name__], name, cls)
     return cls
 

@@ -10,6 +10,7 @@ stored or is not. A rule is broken if it demands the opposite of what is known. 
 choice of the open parts has to explain all that the actors and their callers have seen.
 """
 
+import graphlib
 import itertools
 from collections import defaultdict
 from typing import NamedTuple
@@ -18,18 +19,21 @@ from tests.stored.generated.programs import (
     ANSWERS,
     CHANGES,
     CROWD_SIZE,
+    DEPLOYS,
     INSERTS,
     INTERLEAVED,
     JOB_CALLS,
     KEPT_EVENTS,
     LOSSES,
+    OUTAGES,
+    POISON,
     REFUSED_ROWS,
     RETRIED,
     STATE_CHANGES,
     UNCOUNTED,
     Script,
 )
-from tests.stored.generated.records import Attempt, DoneStep, Part, View
+from tests.stored.generated.records import Attempt, DoneStep, Part, View, get_value
 
 # These steps put their token into the store.
 _WITNESSES = ("set", "put", "insert", "emit", "send", "remind", "submit")
@@ -57,6 +61,8 @@ _REFUSED = {
     "started": ("remind", *INSERTS),
 }
 _ATTEMPTS_MAX = 40
+_BUSY_ATTEMPTS = 15  # Keys are busy if so many other messages begin during the timeout of a call.
+_CRASHES_MAX = 8  # stored-details.md, "Reminders": about six.
 _OPEN_PARTS_MAX = 9  # A key with more open parts has too many choices, and is not replayed.
 _SAME_TIME_S = 9e-5  # The clock of a `TestEngine` stands still. No simulated commit is this quick.
 _RECOVERY_S = 15  # stored-details.md, "Takeovers", with the late commits of the simulated store.
@@ -111,12 +117,28 @@ def _has_failed(attempt):
 
 def _can_fail_for_good(script):
     ops = [step.op for step in script.steps]
-    return ops.count("raise_once") >= 5 or not {"raise", "reject", *REFUSED_ROWS}.isdisjoint(ops)
+    failures = {"raise", "reject", POISON, *REFUSED_ROWS}
+    return ops.count("raise_once") >= 5 or not failures.isdisjoint(ops)
 
 
 def _is_near(span, start_s, end_s):
     """Return whether a fault, or the recovery from it, overlaps with a time."""
     return span.start_s <= end_s and start_s <= span.end_s + _RECOVERY_S
+
+
+def _list_losses(spans):
+    """Return the faults that may lose what is only in memory.
+
+    stored-details.md, "Outages": a host that stops or loses another one during an outage loses its
+    tells and unsaved changes. Without another fault, an outage loses nothing.
+    """
+    others = [span for span in spans if span.fault.kind in (*LOSSES, *DEPLOYS, "held_link")]
+
+    def is_loss(span):
+        is_combined = any(_is_near(other, span.start_s, span.end_s + 2) for other in others)
+        return span.fault.kind in LOSSES or (span.fault.kind in OUTAGES and is_combined)
+
+    return [span for span in spans if is_loss(span)]
 
 
 def _has_checkpoint(attempts):
@@ -128,8 +150,10 @@ class _Model:
         self.run = run
         self.program = run.program
         self.problems = []
-        self.has_faults = bool(run.program.faults)
-        self.losses = [span for span in run.fault_spans if span.fault.kind in LOSSES]
+        self.has_faults = run.program.has_faults
+        # A call is this long on its way at most, if its caller has to look for the host.
+        self.way_s = 0.1 + 4 * run.program.commit_s
+        self.losses = _list_losses(run.fault_spans)
         self.steps = [done for attempt in run.attempts for done in attempt.steps]
         self.steps.sort(key=lambda done: done.tick)
         self.steps_by_token = {done.token: done for done in self.steps}
@@ -159,11 +183,22 @@ class _Model:
             self.check_repeats(attempts)
         self.check_jobs()
         self.check_order()
+        self.check_asks_follow_sends()
         for follower in run.followers:
-            self.check_follower(follower)
+            if follower.action.kind == "history":
+                self.check_history_follower(follower)
+            else:
+                self.check_follower(follower)
+        for sample in run.column_samples:
+            self.check_column_sample(sample)
         for key in run.endings:
+            self.check_one_actor(key)
             self.check_one_history(key)
             self.check_members(key)
+            self.check_members_stay(key)
+            self.check_table_is_complete(key)
+        if not self.problems:  # This rule relies on the replies.
+            self.check_serial_order()
         self.check_ledger()
         self.check_costs()
         self.check_nothing_strange()
@@ -239,6 +274,9 @@ class _Model:
         """
         attempts = self.run.attempts_by_key[key]
         return any(attempt.kind in INTERLEAVED and _has_failed(attempt) for attempt in attempts)
+
+    def is_entity(self, key):
+        return self.program.has_option(key, "entity")
 
     def may_stop(self, key):
         """keyed-actors.md: `self.stop()` and `max_active` end an actor."""
@@ -347,7 +385,8 @@ class _Model:
         counted = []
         for attempt in attempts:
             parts = attempt.parts
-            if kind in ("reminder", "periodic"):
+            # "Its replay does repeat the saved changes."
+            if kind in ("reminder", "periodic") or attempt.cause in self.run.replayed_causes:
                 parts = [part for part in parts if part.checkpoint is None]
             if attempt.is_final and any(self.commits[part] for part in parts):
                 counted.append(attempt.number)
@@ -355,6 +394,11 @@ class _Model:
             self.fail("twice", f"the attempts {counted} are all stored", attempts[0])
         if len(attempts) > _ATTEMPTS_MAX:
             self.fail("endless", f"it has had {len(attempts)} attempts", attempts[0])
+        # "Ids": the loss of a second process ends the repeats of an ask.
+        crashes_max = _CRASHES_MAX if kind in RETRIED else 2
+        is_poison = any(step.op == POISON for step in attempts[0].script.steps)
+        if is_poison and len(attempts) > crashes_max:
+            self.fail("poison", f"it has crashed {len(attempts)} hosts", attempts[0])
 
     def check_repeats(self, attempts):
         """keyed-actors.md: a message without an id arrives at most once. sql-details.md, "Shared
@@ -381,12 +425,13 @@ class _Model:
         all_attempts = [*itertools.chain(*attempts)]
         if call.kind == "transact":
             self.check_transaction(call, attempts)
+        self.check_not_late(call, all_attempts)
         if call.error is None:
             if call.kind != "stored":
                 results = call.result if call.kind == "transact" else [call.result]
                 for attempts_of_script, result in zip(attempts, results, strict=True):
                     self.check_reply(call, attempts_of_script, result)
-        elif _name_error(call.error) in _UNSURE_ERRORS:
+        elif _name_error(call.error) in (*_UNSURE_ERRORS, "ActorNotFound"):
             self.check_innocent(call, all_attempts)
         else:
             self.check_error(call, all_attempts)
@@ -396,6 +441,14 @@ class _Model:
         text = f"the {call.kind} {call.cause} to {call.keys} has got {answer}"
         error_name = "" if call.error is None else f":{_name_error(call.error)}"
         self.fail(f"{rule}:{call.kind}{error_name}", text)
+
+    def check_not_late(self, call, attempts):
+        """stored-details.md, "Ids": an ask does not begin after four fifths of its timeout."""
+        is_watched = call.kind == "ask_id" and call.has_id and not call.is_repeated
+        if not is_watched or call.timeout_s is None or self.has_faults:
+            return
+        if attempts and attempts[0].time_s > call.time_s + call.timeout_s + self.way_s:
+            self.fail("late", "it has begun after its caller has left", attempts[0])
 
     def check_transaction(self, call, attempts):
         """transact.md: all keys of a transaction change in one commit, or none does."""
@@ -414,6 +467,9 @@ class _Model:
         source = self.steps_by_token.get(call.cause)
         if call.kind != "transact" or call.has_id or source is None:
             return False
+        # stored-details.md, "Entity": a transaction with one counts once, as its asks do.
+        if any(map(self.is_entity, call.keys)):
+            return False
         return source.attempt.kind in (*RETRIED, "ask_id", "job_ask")
 
     def check_reply(self, call, attempts, result):
@@ -425,7 +481,9 @@ class _Model:
         if attempt.is_deferred and attempt.script.is_async:
             return  # That reply may leave in the middle of the handler.
         reason = "its caller has got the reply"
-        self.confirm(attempt, "confirmed", reason, call.end_tick, attempt.reply_part)
+        self.confirm(
+            attempt, "confirmed", reason, call.item_tick or call.end_tick, attempt.reply_part
+        )
         is_calm = not self.has_faults and not self.is_disturbed(attempt.key)
         if is_calm and attempt.outcome == "return" and not _has_failed(attempt):
             self.confirm(attempt, "lost_after_reply", "it has ended, and nothing of it has failed")
@@ -443,13 +501,52 @@ class _Model:
         name = _name_error(call.error)
         if any(map(self.is_disturbed, call.keys)):
             return True
+        if name == "AskTimeout" and call.timeout_s is not None:
+            return True
+        if name == "ActorNotFound":  # stored-details.md, "Entity": its ask waits for no host.
+            return self.has_faults and any(map(self.is_entity, call.keys))
         if name == "OutcomeUnknown":  # stored-details.md, "Ids": `save` spends the id.
             return call.kind == "ask_id" and _has_checkpoint(attempts)
         # stored-details.md, "Outages": a key whose write is stuck raises this at once.
-        outages = [span for span in self.run.fault_spans if span.fault.kind == "outage"]
+        outages = [span for span in self.run.fault_spans if span.fault.kind in OUTAGES]
         is_in_outage = any(_is_near(span, call.time_s, call.end_s) for span in outages)
         if name == "StoreUnavailable" and is_in_outage:
             return True
+        # sql-details.md, "Limits": after a failed attempt of a commit, its refusal is not sure.
+        # transact-details.md, "Errors": nor does Holon then repeat a transaction without an id.
+        is_unsure = "RowRefused" in str(call.error) or (call.kind == "transact" and not call.has_id)
+        if name == "ActorStopped" and is_in_outage and is_unsure:
+            return True
+        if name == "AskTimeout" and call.kind == "transact" and self.are_keys_busy(call):
+            return True
+        if "this node is leaving" in str(call.error) and self.is_late_for_last_host(call):
+            return True
+        return self.may_lose(call, attempts)
+
+    def are_keys_busy(self, call):
+        """transact-details.md, "Overload": a transaction may never get keys that have work."""
+        attempts = [attempt for key in set(call.keys) for attempt in self.run.attempts_by_key[key]]
+        times_s = sorted(attempt.time_s for attempt in attempts if attempt.kind != "transact")
+        times_s = [time_s for time_s in times_s if call.time_s < time_s < call.end_s]
+        return len(times_s) >= _BUSY_ATTEMPTS
+
+    def is_late_for_last_host(self, call):
+        """stored-details.md, "Hosts": the handler of a message that reaches the last host during
+        its stop may fail to reach other keys.
+        """
+        source = self.steps_by_token.get(call.cause)
+        if source is None:
+            return False
+        arrival_s = source.attempt.time_s
+        for outer in self.run.calls:
+            if outer.cause == source.attempt.cause and outer.kind != "stored":
+                arrival_s = min(arrival_s, outer.time_s + self.way_s)
+        stops = [span for span in self.run.fault_spans if span.fault.kind in DEPLOYS]
+        return any(span.start_s < arrival_s < span.end_s for span in stops)
+
+    def may_lose(self, call, attempts):
+        """Return whether a fault, a restart or a stop may have ended a call."""
+        name = _name_error(call.error)
         losses = [span.fault.kind for span in self.list_losses(call.time_s, call.end_s)]
         # stored-details.md, "Ids": Holon repeats a call with an id after the loss of one process.
         is_repeated_by_holon = call.has_id and losses == ["crash"] and name != "AskTimeout"
@@ -503,6 +600,7 @@ class _Model:
             script = action.scripts[0]
             if action.kind == "stored":
                 calls = [call for call in self.run.calls if call.cause == cause]
+                calls = [call for call in calls if call.kind == "stored"]
                 is_confirmed = any(call.end_tick and call.error is None for call in calls)
                 is_due = is_confirmed or cause in self.run.commit_ticks
                 yield Message(script, cause, script.key, None, is_due)
@@ -525,7 +623,7 @@ class _Model:
                 return not self.may_restart(key) and not self.program.has_option(
                     key, "idle_timeout"
                 )
-            case "job_ask":
+            case "job_ask" | "job_send":
                 return self.stored[source.part] is True and not self.list_job_calls(
                     source, "cancel_job"
                 )
@@ -546,7 +644,11 @@ class _Model:
         if attempts and message.source is not None:
             self.check_sent(message, attempts)
             self.check_time(message, attempts)
-        if message.script.kind in RETRIED and message.cause in self.run.dead_causes:
+        # The update and the send of a job have one cause, so either may be its dead letter.
+        is_dead = message.cause in self.run.dead_causes
+        if is_dead and message.source is not None and len(message.source.step.scripts) > 2:
+            return
+        if message.script.kind in RETRIED and is_dead:
             self.check_dead_letter(message, attempts)
         elif message.is_due:
             self.check_promised(message, attempts)
@@ -573,7 +675,11 @@ class _Model:
             if has_effect and self.stored[message.source.part] is False:
                 self.fail("unsent", f"{self.run.describe(sender)} is not stored", attempts[0])
         winner = self.find_winner(attempts)
-        if kind in ("reminder", "periodic", "update") and winner and self.commits[winner.parts[-1]]:
+        if winner is None or message.cause in self.run.replayed_causes:
+            return
+        if kind == "update" or (
+            kind in ("reminder", "periodic") and self.commits[winner.parts[-1]]
+        ):
             for eraser in self.list_erasers(message.source):
                 is_earlier = eraser.tick < winner.tick and eraser.attempt not in attempts
                 if is_earlier and self.stored[eraser.part]:
@@ -581,18 +687,26 @@ class _Model:
                     self.fail("cancelled", text, winner)
 
     def check_time(self, message, attempts):
-        """stored-details.md, "Reminders": none fires early, by the store's clock."""
+        """stored-details.md, "Reminders": none fires early, by the store's clock, and the times
+        that a periodic one has missed lead to one call.
+        """
         if message.script.kind not in ("reminder", "periodic"):
             return
         source = message.source
+        # A host knows the store's clock only to within the time of a call.
+        error_s = max(self.program.commit_s, 0.002)
         period_count = 1
         for attempt in attempts:
             due_s = source.time_s + period_count * source.step.seconds
-            # A host knows the store's clock only to within the time of a call.
-            if attempt.time_s < due_s - max(self.program.commit_s, 0.002):
+            if attempt.time_s < due_s - error_s:
                 self.fail("too_soon", f"it is {due_s - attempt.time_s:.4f} s early", attempt)
             if message.script.kind == "periodic" and self.commits[attempt.parts[-1]]:
                 period_count += 1
+        stored = [attempt for attempt in attempts if self.commits[attempt.parts[-1]]]
+        if message.script.kind == "periodic" and message.cause not in self.run.replayed_causes:
+            for first, third in zip(stored, stored[2:], strict=False):
+                if third.time_s - first.time_s < source.step.seconds - 2 * error_s:
+                    self.fail("catching_up", "it is the third call within one interval", third)
 
     def check_dead_letter(self, message, attempts):
         """stored-details.md, "Messages": a message becomes a dead letter only by its own failures,
@@ -600,8 +714,11 @@ class _Model:
         """
         winner = self.find_winner(attempts)
         is_cut = self.losses or self.is_disturbed(message.key) or any(map(_has_failed, attempts))
+        is_dropped = message.cause in self.run.dropped_causes
         if winner is not None and self.commits[winner.parts[-1]]:
             self.fail("dead_and_done", "it is stored, and is a dead letter too", winner)
+        elif is_dropped:  # "Commands and metrics"
+            return
         elif not _can_fail_for_good(message.script) and not (is_cut and _has_checkpoint(attempts)):
             self.fail_message("innocent_dead_letter", message, "is a dead letter")
 
@@ -634,6 +751,9 @@ class _Model:
         """
         handled_by_key = defaultdict(list)
         for message in self.list_messages():
+            # "A replayed message arrives after those that have overtaken it."
+            if message.cause in self.run.replayed_causes:
+                continue
             if message.script.kind == "stored" and message.cause in self.run.commit_ticks:
                 attempts = self.run.get_attempts(message.script, message.cause)
                 winner = self.find_winner(attempts)
@@ -648,6 +768,47 @@ class _Model:
                 if is_ordered and second.attempt.tick < first.attempt.tick:
                     text = f"it has overtaken {self.run.describe(first.attempt)}"
                     self.fail("order" if has_one_sender else "causal_order", text, second.attempt)
+
+    def check_asks_follow_sends(self):
+        """stored-details.md, "Sending from outside": an ask comes after the earlier sends of its
+        task or job, unless a failure or a stash holds those up. "Entity": its ask also follows
+        what the earlier handlers of the asking key have sent.
+        """
+        for message in self.list_messages():
+            if message.script.kind not in ("stored", "job_send") or self.is_held_up(message.key):
+                continue
+            attempts = self.run.get_attempts(message.script, message.cause)
+            for ask in self.list_following_asks(message):
+                if not attempts or ask.tick < attempts[0].tick:
+                    self.fail("ask_order", f"it has overtaken the send {message.cause}", ask)
+
+    def is_held_up(self, key):
+        if self.run.dropped_causes:
+            return True
+        attempts = [attempt for attempt in self.run.attempts_by_key[key] if attempt.kind in RETRIED]
+        return any(attempt.outcome != "return" or _has_failed(attempt) for attempt in attempts)
+
+    def list_following_asks(self, message):
+        """Return the attempts of the asks that have to come after a stored message."""
+        run = self.run
+        if message.source is None:
+            calls = [call for call in run.calls if call.cause == message.cause]
+            is_sent = len(calls) == 2 and calls[0].error is None and calls[1].kind != "stored"
+            return run.get_attempts(calls[1].scripts[0], message.cause) if is_sent else []
+        if message.script.kind == "job_send":
+            ask = message.source.step.scripts[-1]
+            return run.get_attempts(ask, message.cause) if ask.kind == "job_ask" else []
+        if not self.is_entity(message.key) or message.cause not in run.commit_ticks:
+            return []
+        sender = message.source.attempt
+        return [
+            attempt
+            for done in self.steps_by_key[sender.key]
+            if done.op == "ask" and done.step.scripts[0].key == message.key
+            if done.attempt.tick > run.commit_ticks[message.cause]
+            if done.attempt.kind not in INTERLEAVED
+            for attempt in run.get_attempts(done.step.scripts[0], done.token)
+        ]
 
     def make_handling(self, message, attempt):
         stored_tick = self.run.commit_ticks[message.cause]
@@ -675,13 +836,14 @@ class _Model:
                 cancels = self.list_job_calls(self.steps_by_token[attempt.cause], "cancel_job")
                 if attempt.job_status != "cancelled" or not cancels:
                     self.fail("job_status", f"its job is {attempt.job_status}", attempt)
-        for token, event in self.run.job_events.items():
+        for token, events in self.run.job_events.items():
             submit = self.steps_by_token[token]
-            if event is not None:
-                self.demand(
-                    self.steps_by_token[event].part, True, "unsent_event", "a job has its event"
-                )
-            elif not self.has_faults:
+            for event in events:
+                part = self.steps_by_token[event].part
+                self.demand(part, True, "unsent_event", "a job has its event")
+            if len(set(events)) < len(events):
+                self.fail("doubled_event", f"its job has got {events}", submit.attempt)
+            if not events and not self.has_faults:
                 self.check_job_was_left_waiting(submit)
 
     def check_job_was_left_waiting(self, submit):
@@ -693,6 +855,22 @@ class _Model:
                     self.fail("lost_job_call", f"its {op} has not reached the job", done.attempt)
 
     # --- the state ---
+
+    def check_one_actor(self, key):
+        """keyed-actors.md, "Guarantees": once a key has a new actor, its old one does not come
+        back. stored-details.md, "Takeovers": only a task may overlap with the successor.
+        """
+        entries = [(attempt.tick, attempt) for attempt in self.run.attempts_by_key[key]]
+        entries += [(done.tick, done.attempt) for done in self.steps_by_key[key]]
+        entries.sort(key=lambda entry: entry[0])
+        attempts = [attempt for _, attempt in entries if attempt.kind not in ("task", "stopped")]
+        for earlier, later in itertools.pairwise(attempts):
+            if later.actor < earlier.actor:
+                self.fail("two_actors", f"it runs after {self.run.describe(earlier)}", later)
+                return
+
+    def get_last_actor(self, key):
+        return max(attempt.actor for attempt in self.run.attempts_by_key[key])
 
     def check_one_history(self, key):
         """stored-actors.md: a key handles one message at a time. So its stored steps, in their
@@ -734,12 +912,88 @@ class _Model:
             "final_store": (ending.after_load, state.view),
             "history": (ending.history, events),  # stored-actors.md, "History"
         }
-        if ending.column is not None:  # queries.md: the row is written with the state.
-            comparisons["column"] = (ending.column, len(state.log))
+        for column, value in ending.row.items():  # queries.md: the row is written with the state.
+            comparisons[f"column:{column}"] = (value, _compute_column(column, state.sets))
         for rule, (found, expected) in comparisons.items():
             if found != expected:
                 return Problem(rule, f"{key} has {found}, and the stored steps give {expected}")
         return None
+
+    def check_serial_order(self):
+        """transact-details.md: transactions behave as if they ran one at a time, and one that
+        starts after another has returned comes after it.
+        """
+        answered = [call for call in self.run.calls if call.end_tick and call.error is None]
+        units = {}  # The parts of one transaction are one unit, and any other part is its own.
+        calls_by_unit = {}
+        for call in answered:
+            if call.kind == "transact":
+                units |= {self.run.attempts[number].parts[0]: call.cause for number in call.result}
+                calls_by_unit.setdefault(call.cause, call)
+            elif call.kind != "stored":
+                calls_by_unit.setdefault(self.run.attempts[call.result].parts[0], call)
+        order = graphlib.TopologicalSorter()
+        for attempts in self.run.attempts_by_key.values() if units else ():
+            parts = [part for attempt in attempts for part in attempt.parts if self.stored[part]]
+            parts.sort(key=lambda part: part.tick)
+            changing = {part for part in parts if any(done.op == "set" for done in part.steps)}
+            for earlier, later in itertools.combinations(parts, 2):
+                earlier_unit = units.get(earlier, earlier)
+                later_unit = units.get(later, later)
+                if earlier_unit != later_unit and (earlier in changing or later in changing):
+                    order.add(later_unit, earlier_unit)
+        for (unit, call), (later_unit, later) in itertools.permutations(calls_by_unit.items(), 2):
+            if call.end_tick < later.tick and not later.is_repeated:
+                order.add(later_unit, unit)
+        try:
+            order.prepare()
+        except graphlib.CycleError as error:
+            names = [
+                unit if isinstance(unit, str) else self.run.describe(unit.attempt)
+                for unit in error.args[1]
+            ]
+            self.fail("serial_order", f"each of {names} has to come before the next")
+
+    def check_column_sample(self, sample):
+        """queries.md, "Add a column": a column has its name only when it is complete, and so it
+        agrees with the stored states at any time.
+        """
+        for key in self.run.endings:
+            if key[0] == sample.letter:
+                value = get_value(sample.column, sample.values, key[2:])
+                possible_sets = self.list_possible_sets(key, sample.tick)
+                expected = [_compute_column(sample.column, sets) for sets in possible_sets]
+                if value not in expected:
+                    text = f"at tick {sample.tick}, {key} has {value}, and none of {expected}"
+                    self.fail(f"column_sample:{sample.column}", text)
+
+    def list_possible_sets(self, key, tick):
+        """Return the steps `set` that the store has at a tick, for each `delete` that may be the
+        last one that it has.
+        """
+        steps = [done for done in self.steps_by_key[key] if done.tick < tick]
+        delete_ticks = [0]
+        for done in steps:
+            if done.op == "delete" and self.stored[done.part] is not False:
+                is_sure = max(self.commits[done.part], default=tick) < tick
+                if is_sure and not self.saves_behind(done.attempt):
+                    delete_ticks.clear()
+                delete_ticks.append(done.tick)
+        commit_ticks = self.run.commit_ticks
+        sets = [done for done in steps if done.op == "set"]
+        sets = [done for done in sets if commit_ticks.get(done.token, tick) < tick]
+        return [[done for done in sets if done.tick > start] for start in delete_ticks]
+
+    def check_table_is_complete(self, key):
+        """queries.md, "Add a column": once all hosts have the new code, one of them fills it."""
+        if any(fault.kind == "drop_table" for fault in self.program.faults):
+            return
+        options = self.program.get_class(key).options
+        columns = {"count"} if "columns" in options or "unique" in options else set()
+        if "new_columns" in options and self.run.final_releases == {1}:
+            columns = {"count", "newest"}
+        if missing := columns - self.run.endings[key].row.keys():
+            self.fail("no_column", f"the table of {key} lacks {sorted(missing)}")
 
     def check_ledger(self):
         """ledgers.md: a row is stored together with the state, or not at all."""
@@ -758,9 +1012,15 @@ class _Model:
             text = f"a follower of {key} has got {follower.error!r}"
             self.fail(f"follower_error:{_name_error(follower.error)}", text)
         position = None  # The follower knows what has happened up to this tick.
+        snapshot = None
         for item in follower.items:
             if isinstance(item.value, int):
+                earlier_snapshot = snapshot
                 snapshot = self.run.attempts[item.value]
+                if snapshot.cause != self.run.causes[follower.action]:
+                    self.fail("foreign_snapshot", "another follower has got it", snapshot)
+                if earlier_snapshot is not None and earlier_snapshot.actor == snapshot.actor:
+                    self.check_gap_is_behind_items(earlier_snapshot, position, snapshot)
                 position = snapshot.end_tick
                 if not self.saves_behind(snapshot):
                     self.shown.add(snapshot.parts[0])
@@ -772,6 +1032,7 @@ class _Model:
                 )
                 return
             self.check_no_hole("follower_hole", key, position, done.tick)
+            self.check_no_gap(snapshot, done.attempt.actor, done.tick)
             self.check_item_is_stored(done, item.tick)
             position = done.tick
         # The page says that followers start no actor after a stop, by `max_active` or a handler.
@@ -780,6 +1041,64 @@ class _Model:
                 self.fail("follower_without_snapshot", f"a follower of {key} has got nothing")
             else:
                 self.check_no_hole("follower_stuck", key, position, float("inf"))
+                self.check_no_gap(snapshot, self.get_last_actor(key), float("inf"))
+
+    def list_gaps(self, snapshot, before_tick):
+        """Return the stored steps after a snapshot that are gaps, if they end before a tick."""
+        return [
+            done
+            for done in self.steps_by_key[snapshot.key]
+            if done.op in ("delete", "refresh_followers") and self.stored[done.part]
+            if snapshot.tick < done.tick and (done.attempt.end_tick or before_tick) < before_tick
+        ]
+
+    def check_no_gap(self, snapshot, actor, tick):
+        """live-details.md, "Snapshots and gaps": a new actor object, `delete` and
+        `refresh_followers` give a follower a new snapshot, before any later item.
+        """
+        if actor != snapshot.actor:
+            self.fail("missed_gap", "its follower has not noticed a new actor object", snapshot)
+        for done in self.list_gaps(snapshot, tick)[:1]:
+            self.fail("missed_gap", f"a follower has no snapshot after its {done.op}", done.attempt)
+
+    def check_gap_is_behind_items(self, snapshot, position, next_snapshot):
+        """live-details.md, "Snapshots and gaps": it comes behind the other items of its handler."""
+        steps = self.steps_by_key[snapshot.key]
+        if self.has_faults or any(done.step.is_large for done in steps):
+            return
+        gaps = [done for done in steps if done.op in ("delete", "refresh_followers")]
+        gaps = [done for done in gaps if snapshot.tick < done.tick < next_snapshot.tick]
+        is_plain = all(
+            attempt.kind not in INTERLEAVED for attempt in self.run.attempts_by_key[snapshot.key]
+        )
+        if gaps and is_plain and self.stored[gaps[0].part] and gaps[0].part.checkpoint is None:
+            self.check_no_hole("early_gap", snapshot.key, position, gaps[0].attempt.end_tick)
+
+    def check_history_follower(self, follower):
+        """stored-details.md, "Histories": a follower gets each stored event once, in its order and
+        with its number. It gets `HistoryGap` only if events are removed.
+        """
+        key = follower.key
+        steps = self.steps_by_key[key]
+        has_delete = any(done.op == "delete" for done in steps)
+        loses_events = has_delete or self.program.has_option(key, "keep_events")
+        name = follower.error and _name_error(follower.error)
+        if follower.error is not None and not (name == "HistoryGap" and loses_events):
+            self.fail(f"history_error:{name}", f"a reader of {key} has got {follower.error!r}")
+        events = [(item.number, item.value) for item in follower.items]
+        for item in follower.items:
+            done = self.steps_by_token[item.value]
+            if self.run.commit_ticks.get(item.value, item.tick) >= item.tick and not loses_events:
+                self.fail("before_commit", "a reader has got its event", done.attempt)
+            self.demand(done.part, True, "history_undone", "a reader has got its event")
+        numbers = [number for number, _ in events]
+        is_right = all(second == first + 1 for first, second in itertools.pairwise(numbers))
+        is_right = is_right and len({token for _, token in events}) == len(events)
+        if not loses_events and key in self.run.endings:
+            history = self.run.endings[key].history
+            is_right = events == (history if follower.is_open else history[: len(events)])
+        if not is_right:
+            self.fail("history_follower", f"a reader of {key} has got {events}")
 
     def check_no_hole(self, rule, key, after_tick, before_tick):
         for done in self.steps_by_key[key]:
@@ -819,6 +1138,28 @@ class _Model:
             if last_members != members:
                 text = f"the last hook of {key} has seen {last_members}, and not {members}"
                 self.fail("members_changed", text)
+            # "The exception is a restart that the hook's own failure has caused."
+            is_owed = bool(members and calls) and not any(map(_has_failed, calls))
+            if is_owed and calls[-1].actor != self.get_last_actor(key):
+                self.fail("members_changed", f"the last actor of {key} has had no hook")
+
+    def check_members_stay(self, key):
+        """live-details.md, "Members": a member never leaves, as far as the hook can see, because
+        its follower is slow, or the key's host is deployed, crashes or restarts.
+        """
+        if any(span.fault.kind not in ("crash", *DEPLOYS) for span in self.run.fault_spans):
+            return
+        attempts = self.run.attempts_by_key[key]
+        calls = [attempt for attempt in attempts if attempt.kind == "members_changed"]
+        for follower in self.run.followers:
+            member = follower.action.member
+            if follower.key != key or member is None or not follower.items:
+                continue
+            end_tick = follower.end_tick or float("inf")
+            seen = [call for call in calls if follower.items[0].tick < call.tick < end_tick]
+            for earlier, later in itertools.pairwise(seen):
+                if member in earlier.members and member not in later.members:
+                    self.fail("member_left", f"it has not seen {member}", later)
 
     # --- the whole run ---
 
@@ -861,23 +1202,30 @@ class _Handling(NamedTuple):
     attempt: Attempt
 
 
+def _compute_column(column, sets):
+    """Return the value of a column after the steps `set` that follow the last `delete`."""
+    if column == "count":
+        return len(sets)
+    return next((done.token for done in reversed(sets) if done.attempt.release), None)
+
+
 class _State:
     """The stored data of one key, and what each step means for it."""
 
     def __init__(self):
-        self.log = []
+        self.sets = []
         self.entries = {}
         self.events = []
         self.last_event = 0
 
     @property
     def view(self):
-        return View(tuple(self.log), self.entries, self.last_event)
+        return View(tuple(done.token for done in self.sets), self.entries, self.last_event)
 
     def apply(self, done):
         match done.op:
             case "set":
-                self.log.append(done.token)
+                self.sets.append(done)
             case "put":
                 self.entries[done.step.name] = done.token
             case "pop":
@@ -886,6 +1234,6 @@ class _State:
                 self.last_event += 1
                 self.events.append((self.last_event, done.token))
             case "delete":  # stored-details.md, "Histories": the numbers of events continue.
-                self.log.clear()
+                self.sets.clear()
                 self.entries.clear()
                 self.events.clear()

@@ -2,7 +2,7 @@
 
 import traceback
 
-from tests.stored.generated.programs import CROWD_SIZE, HOOKS
+from tests.stored.generated.programs import CROWD_SIZE, HOOKS, Fault
 
 # In these templates, `ref` and `message` stand for the first script of a step or an action.
 _STEPS = {
@@ -35,6 +35,7 @@ _STEPS = {
     "stash": "if is_first_try: return self.stash()  # A timer calls unstash_all.",
     "sleep": "await asyncio.sleep({seconds})",
     "stop": "self.stop()",
+    "crash": "os._exit(1)",
     "raise": "raise Bug",
     "raise_once": "if is_first_try: raise Bug",
     "reject": "raise Rejected",
@@ -45,6 +46,8 @@ _CALLS = {
     "transact": "await transact({asks}{id})",
     "stream": "{ref}.stream({message})",
     "snapshot": "{ref}.follow({message}, member={member!r})",
+    "history": "{ref}.history(follow=True)",
+    "job_send": "await {ref}.send({message})",
 }
 _ASK = "await {ref}.ask({message}{id})"
 _DECORATORS = {
@@ -53,6 +56,7 @@ _DECORATORS = {
     **{kind: [] for kind in ("task", *HOOKS)},
 }
 _WORLD = ("host_count", "commit_s", "max_active", "has_engines", "has_local_caller", "strategy")
+_WORLD += ("has_worker",)
 
 
 def show_program(run):
@@ -69,11 +73,19 @@ def show_program(run):
         caller_count = CROWD_SIZE // len(program.crowd)
         lines.append(f"{caller_count} at once: {_show_action(run, action)}")
     timed = [(action.at_s, _show_action(run, action)) for action in program.actions]
-    for fault in program.faults:
-        host = fault.host % program.host_count
-        timed.append((fault.at_s, f"# {fault.kind}, host {host}"))
+    timed += [(fault.at_s, _show_fault(program, fault)) for fault in program.faults]
     timed.sort(key=lambda time_and_text: time_and_text[0])
     return "\n".join(lines + [f"at {at_s:.4f} s: {text}" for at_s, text in timed])
+
+
+def _show_fault(program, fault):
+    details = [f"host={fault.host % program.host_count}"]
+    details += [
+        f"{name}={getattr(fault, name)}"
+        for name in ("seconds", "peer", "release", "key")
+        if getattr(fault, name) != getattr(Fault, name)
+    ]
+    return f"# {fault.kind}: {', '.join(details)}"
 
 
 def _show_script(run, script):
@@ -91,14 +103,27 @@ def _show_step(run, step):
     if step.op == "submit" and step.seconds is not None:
         return f"{text}  # The job waits {step.seconds:g} s for an event."
     if step.op == "submit" and len(step.scripts) > 1:
-        return f"{text}  # The job does: {_fill(run, _ASK, step.scripts[1:], id='')}"
-    return text
+        calls = [_show_call(run, script) for script in step.scripts[1:]]
+        return f"{text}  # The job does: {'; '.join(calls)}"
+    return f"{text}  # It has 600 kB." if step.is_large else text
+
+
+def _show_call(run, script):
+    return _fill(run, _CALLS.get(script.kind, _ASK), [script], id="")
 
 
 def _show_action(run, action):
     template = _CALLS.get(action.kind, _ASK)
     id_argument = ", id=ID" if action.has_id else ""
     text = _fill(run, template, action.scripts, id=id_argument, member=action.member)
+    if action.kind == "stored" and len(action.scripts) > 1:
+        text += f"; {_show_call(run, action.scripts[1])}"
+    if action.timeout_s is not None:
+        text += f"  # Its timeout is {action.timeout_s:g} s."
+    if action.is_sent_again:
+        text += "  # It is then sent with the same id."
+    if action.rests_s is not None:
+        text += f"  # It takes {action.rests_s:g} s for each item."
     if action.again_after_s is not None:
         text += f"  # It is repeated after {action.again_after_s:g} s."
     if action.follows_for_s is not None:
@@ -125,7 +150,8 @@ def show_events(run):
     for attempt in run.attempts:
         steps = [done.op + "*" * (done.token in run.commit_ticks) for done in attempt.steps]
         outcome = repr(attempt.error) if attempt.error else attempt.outcome or "cut"
-        text = f"{run.describe(attempt)}, for {attempt.cause}: {' '.join(steps)} -> {outcome}"
+        text = f"{run.describe(attempt)} (actor {attempt.actor}), for {attempt.cause}"
+        text += f": {' '.join(steps)} -> {outcome}"
         lines.append((attempt.time_s, text))
     answered = [call for call in run.calls if call.end_s is not None]
     lines += [(call.end_s, f"{call.cause} gets {call.error or call.result!r}") for call in answered]

@@ -14,11 +14,13 @@ from pydantic import TypeAdapter
 # --- the kinds of scripts, by what runs them ---
 
 CALLS = ("ask", "ask_id", "tell", "stored", "transact", "concurrent", "stream", "snapshot")
+CALLS += ("history",)  # No handler runs for a reader of the history, so its script has no steps.
+FOLLOWS = ("snapshot", "history")
 HOOKS = ("constructor", "started", "stopped", "members_changed")
 # These run any number of times, and no message stands for one run.
 UNCOUNTED = (*HOOKS, "snapshot")
 # These wait in the store, and Holon retries them.
-RETRIED = ("stored", "reminder", "periodic", "update")
+RETRIED = ("stored", "reminder", "periodic", "update", "job_send")
 # These run beside the handlers of their key.
 INTERLEAVED = ("concurrent", "stream", "task")
 
@@ -30,6 +32,7 @@ INSERTS = ("insert", "duplicate", "bad_row")
 # A table refuses the row of these. "clash" sets a column to a value that a unique index has.
 REFUSED_ROWS = ("duplicate", "bad_row", "clash")
 WAITS = ("save", "sleep", "ask", "transact")
+POISON = "crash"  # This ends the process of its handler, each time.
 FAILURES = ("raise", "raise_once", "reject")
 ANSWERS = ("reply", "defer_reply", "stash")
 JOB_CALLS = ("cancel_job", "send_event")
@@ -43,6 +46,8 @@ OPERATIONS = (
 OPTIONS = (
     *("dict", "columns", "unique", "tables", "trigger"),
     *("save_every", "keep_events", "idle_timeout", "raises"),
+    # The last one makes the later release of a class differ: it gains a field and two columns.
+    *("large_state", "entity", "new_columns"),
 )
 OPTION_OF_OPERATION = {
     "put": "dict",
@@ -52,8 +57,11 @@ OPTION_OF_OPERATION = {
 }
 KEPT_EVENTS = 2
 # These lose what is only in memory. The other faults lose nothing.
-LOSSES = ("crash", "pause", "store_loss")
-FAULTS = (*LOSSES, "deploy", "deploy_all", "join", "outage")
+LOSSES = ("crash", "power_cut", "late_commit", "pause", "split", "reset", "store_loss", "drop")
+# During these, one host or all hosts do not reach the store.
+OUTAGES = ("outage", "held_store")
+DEPLOYS = ("deploy", "deploy_all", "join", "engine_restart")
+FAULTS = (*LOSSES, *OUTAGES, *DEPLOYS, "held_link", "drop_table", "replay")
 
 CROWD_SIZE = 40
 
@@ -65,6 +73,7 @@ class Step:
     seconds: float | None = None  # This is a delay, or how long a job waits for an event.
     scripts: list[Script] = field(default_factory=list)
     has_id: bool = False  # Only a transaction may have one.
+    is_large: bool = False  # A follower that lags by two such broadcasts has a gap.
 
 
 @dataclass(eq=False)
@@ -84,16 +93,21 @@ class Script:
 
 @dataclass(eq=False)
 class Action:
-    """One call from outside. Only a transaction has several scripts."""
+    """One call from outside. A transaction has several scripts, and so has a send that an ask
+    follows.
+    """
 
     at_s: float
     scripts: list[Script]
     group: str = ""  # The actions of one group share their keys.
     has_id: bool = False
     again_after_s: float | None = None  # The caller repeats the call with its id.
+    is_sent_again: bool = False  # After the ask, the caller sends its message with its id.
+    timeout_s: float | None = None  # With None, the caller outwaits all faults.
     member: str | None = None
     follows_for_s: float | None = None  # None follows to the end.
-    host: int | None = None  # A follower in this host ends with it.
+    rests_s: float | None = None  # A slow follower waits this long after each item.
+    host: int | None = None  # The caller runs in this host, and ends with it.
 
     @property
     def kind(self):
@@ -114,6 +128,10 @@ class Fault:
     at_s: float
     kind: str
     host: int = 0
+    seconds: float | None = None  # This is how long it lasts, unless it has its usual length.
+    peer: int | None = None  # This host is at the other end of a link. None is the client.
+    release: int = 0  # A host that starts has this release of the classes, 0 or 1.
+    key: str | None = None  # An operator drops the messages of this key, or its class's table.
 
 
 @dataclass(eq=False)
@@ -130,6 +148,11 @@ class Program:
     max_active: int | None = None
     has_engines: bool = False
     has_local_caller: bool = False  # The caller is the first host, and not a client.
+    has_worker: bool = False  # The jobs run in a process that hosts nothing.
+
+    @property
+    def has_faults(self):
+        return bool(self.faults) or any(step.op == POISON for step in self.list_steps())
 
     def list_scripts(self):
         hooks = [hook for actor_class in self.classes.values() for hook in actor_class.hooks]

@@ -68,6 +68,8 @@ class Attempt:
     tick: int
     time_s: float
     members: list[str]
+    actor: int  # Each actor object has a number, which is higher than those of earlier ones.
+    release: int
     parts: list[Part] = field(default_factory=list)
     outcome: str | None = None  # It is "return", "raise" or "stash", unless the attempt was cut.
     end_tick: int | None = None
@@ -103,6 +105,8 @@ class Call:
     time_s: float
     end_tick: int | None = None
     end_s: float | None = None
+    item_tick: int | None = None  # A stream has got its item then, and may end later.
+    timeout_s: float | None = None  # This is set if the caller does not outwait the handlers.
     result: object = None
     error: Exception | None = None
 
@@ -118,6 +122,7 @@ class Call:
 class Item(NamedTuple):
     value: int | str  # A snapshot is the number of its attempt, and any other item a token.
     tick: int
+    number: int | None = None  # An event of a history has one.
 
 
 @dataclass(eq=False)
@@ -125,7 +130,11 @@ class Follower:
     action: Action
     items: list[Item] = field(default_factory=list)
     error: Exception | None = None
-    is_open: bool = True
+    end_tick: int | None = None
+
+    @property
+    def is_open(self):
+        return self.end_tick is None
 
     @property
     def key(self):
@@ -146,7 +155,21 @@ class Ending(NamedTuple):
     after_load: View
     members: list[str]
     history: list[tuple[int, str]]
-    column: int | None  # The length of the log by the class's table, if the class has one.
+    row: dict[str, object]  # The key's values in the columns that a query can name.
+
+
+class ColumnSample(NamedTuple):
+    """What a query of one column has returned at some moment."""
+
+    tick: int
+    letter: str
+    column: str
+    values: dict[str, object]  # By the names of the keys.
+
+
+def get_value(column, values, name):
+    """Return the value of a key in a column. A key without a row has the default state."""
+    return values.get(name, 0 if column == "count" else None)
 
 
 class Cost(NamedTuple):
@@ -177,9 +200,13 @@ class Run:
         self.followers = []
         self.fault_spans = []
         self.commit_ticks = {}  # The tick of the first commit that has had each token.
-        self.dead_causes = set()  # The tokens that dead letters have had.
+        self.dead_causes = set()  # The tokens that dead letters have.
+        self.dropped_causes = set()  # An operator has made the dead letters of these.
+        self.replayed_causes = set()  # An operator has replayed the dead letters of these.
+        self.column_samples = []
+        self.final_releases = {0}  # Those of the hosts that run in the end.
         self.started_jobs = set()  # The tokens of their `submit`.
-        self.job_events = {}  # What the wait of each job has got: a token, or None at its timeout.
+        self.job_events = {}  # The tokens of the events that each job has got, once it has ended.
         self.unhandled = []  # The keys and messages that no handler has taken.
         self.endings = {}
         self.ledger = []

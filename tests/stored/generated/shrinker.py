@@ -8,7 +8,7 @@ import re
 import time
 from functools import partial
 
-from tests.stored.generated.programs import INTERLEAVED, OPTION_OF_OPERATION, WAITS
+from tests.stored.generated.programs import INTERLEAVED, OPTION_OF_OPERATION, POISON, WAITS
 
 _CPU_TIME_MAX_S = 60  # A program that never ends is slow to run. Shrink the result again for more.
 _SIMPLEST_WORLD = {
@@ -18,10 +18,15 @@ _SIMPLEST_WORLD = {
     "max_active": None,
     "has_engines": False,
     "has_local_caller": False,
+    "has_worker": False,
     "strategy": "fifo",
     "commit_s": 0,
 }
-_SIMPLEST_ACTION = {"again_after_s": None, "host": None, "member": None, "at_s": 0}
+_SIMPLEST_ACTION = {
+    **dict.fromkeys(("again_after_s", "timeout_s", "host", "member", "rests_s")),
+    "is_sent_again": False,
+    "at_s": 0,
+}
 
 
 def shrink(program, fails, hint=""):
@@ -67,6 +72,7 @@ def _list_edits(program):
             others = [action for action in program.actions if action.group != group]
             yield partial(setattr, program, "actions", others)
     yield from _list_removals(program.faults)
+    yield from _list_halves(program.actions)
     yield from _list_removals(program.actions)
     for actor_class in program.classes.values():
         yield from _list_removals(actor_class.hooks)
@@ -76,14 +82,15 @@ def _list_edits(program):
         yield from _list_removals(script.steps)
     for holder in (*program.actions, *program.list_steps()):
         if len(holder.scripts) > 1:
-            # A job keeps the script of its update.
-            removable = [script for script in holder.scripts if script.kind != "update"]
+            # A job keeps the script of its update, and a send stays before its ask.
+            kept_kinds = ("update", "stored")
+            removable = [script for script in holder.scripts if script.kind not in kept_kinds]
             yield from (partial(holder.scripts.remove, script) for script in removable)
     yield from _list_option_removals(program)
     for action in program.actions:
         yield from _list_resets(action, _SIMPLEST_ACTION)
     for script in program.list_scripts():
-        has_wait = any(step.op in WAITS for step in script.steps)
+        has_wait = any(step.op in (*WAITS, POISON) for step in script.steps)
         if script.is_async and script.kind not in INTERLEAVED and not has_wait:
             yield partial(setattr, script, "is_async", False)
 
@@ -98,10 +105,17 @@ def _list_removals(items):
     return [partial(items.remove, item) for item in reversed(items)]
 
 
+def _list_halves(items):
+    middle = len(items) // 2
+    halves = [slice(middle, None), slice(middle)] if middle > 1 else []
+    return [partial(items.__delitem__, half) for half in halves]
+
+
 def _list_option_removals(program):
     for letter, actor_class in program.classes.items():
         scripts = [script for script in program.list_scripts() if script.key[0] == letter]
         needed = {OPTION_OF_OPERATION.get(step.op) for script in scripts for step in script.steps}
+        needed.add("entity")  # The asks of an entity have other rules.
         if "trigger" in actor_class.options:
             needed.add("tables")
         for option in actor_class.options:

@@ -13,14 +13,15 @@ from tests.stored.generated.records import Run
 
 _ONLY_READS = "It only reads, and stores nothing."
 _CHILDREN = "Children are plain actors, which store nothing."
-_DEPLOYS = "It needs two releases of a class, as `tests/stored/sql/deploys.py` has."
+_DEPLOYS = (
+    "No earlier release reads its states, so it has no rollback. See `tests/stored/sql/deploys.py`."
+)
 _AS_REF = "It calls the method of the reference, which scripts use."
 NOT_GENERATED = {
     "address": _ONLY_READS,
     "children": _ONLY_READS,
     "log": _ONLY_READS,
     "parent": _ONLY_READS,
-    "system": _ONLY_READS,
     "spawn": _CHILDREN,
     "spawn_pool": _CHILDREN,
     "stop_child": _CHILDREN,
@@ -37,7 +38,6 @@ NOT_GENERATED = {
     "restarted": "By default it calls `started`.",
     "upgrade": _DEPLOYS,
     "version=": _DEPLOYS,
-    "name=": "It only names the rows of a class.",
     "retention=": "The model assumes that no id expires within a run.",
     "shutdown=": "No script is long enough to reach that limit.",
 }
@@ -62,6 +62,7 @@ def list_interpreted_features():
     own_members = re.findall(r"\bself\.(\w+)", inspect.getsource(interpreter.Interpreter))
     overridden = vars(interpreter.Interpreter)
     options = [f"{name}=" for names in interpreter.CLASS_KEYWORDS.values() for name in names]
+    options += [f"{name}=" for name in re.findall(r'keywords \|= .*"(\w+)":', source)]
     return {*map("".join, members), *own_members, *overridden, *HOOKS, *options}
 
 

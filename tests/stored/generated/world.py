@@ -6,10 +6,20 @@ causes the faults. Nothing here judges the run.
 
 import asyncio
 import logging
-from contextlib import aclosing, contextmanager
+from contextlib import aclosing, contextmanager, suppress
 
-from tests.stored.generated.interpreter import TAKEN, Interpreter
-from tests.stored.generated.records import TOKEN, Ending, Follower, Item, LogLine, View
+from tests.stored.generated.interpreter import TAKEN, TIMEOUT_S, Interpreter
+from tests.stored.generated.programs import FOLLOWS
+from tests.stored.generated.records import (
+    TOKEN,
+    ColumnSample,
+    Ending,
+    Follower,
+    Item,
+    LogLine,
+    View,
+    get_value,
+)
 
 _TABLES = f"""
 CREATE TABLE ledger (token text UNIQUE, cents bigint CHECK (cents >= 0));
@@ -22,6 +32,8 @@ _DEAD_LETTERS = b"D"  # The keys of their rows begin so. Nothing else here knows
 _LOGGERS = ("holon_actors", "holon_actors.durable", "holon_actors.remote")
 _RETRIES_S = 320  # A failing message is a dead letter after this time.
 _RUN_MAX_S = 6000
+_COLUMNS = ("count", "newest")
+_COLUMN_OPTIONS = {"columns", "unique", "new_columns"}
 
 
 @contextmanager
@@ -57,7 +69,7 @@ class World:
         self.run = session.run
         self.program = session.run.program
         options = {option for cls in self.program.classes.values() for option in cls.options}
-        self.has_sql = bool(options & {"columns", "unique", "tables"})
+        self.has_sql = bool(options & {*_COLUMN_OPTIONS, "tables"})
         self.host_limits = {}
         if self.program.max_active is not None:
             self.host_limits["max_active"] = self.program.max_active
@@ -72,23 +84,30 @@ class World:
     async def cause_fault(self, fault):
         raise NotImplementedError
 
-    def start_follower(self, action):
-        self.follow(action, self.caller)
+    async def call_in_host(self, action):
+        """Call `self.call` with the caller of the action's host."""
+        await self.call(action, self.caller)
 
     def note_long_wait(self):
         """The run now only waits for retries, so a backend may save work."""
 
-    def note_commit(self, writes):
-        tick = self.run.next_tick()
+    def note_commit(self, writes, *, is_by_operator=False):
+        run = self.run
+        tick = run.next_tick()
         for write in writes:
             rows = [(write.key, write.value or b""), *write.puts]
             rows += [(b"", repr(row.values).encode()) for row in write.inserts]
             for key, value in rows:
                 for token in map(bytes.decode, TOKEN.findall(value)):
                     if key.startswith(_DEAD_LETTERS):
-                        self.run.dead_causes.add(token)
+                        run.dead_causes.add(token)
+                        if is_by_operator:
+                            run.dropped_causes.add(token)
+                    elif write.key.startswith(_DEAD_LETTERS):  # This write removes a dead letter.
+                        run.dead_causes.discard(token)
+                        run.replayed_causes.add(token)
                     else:
-                        self.run.commit_ticks.setdefault(token, tick)
+                        run.commit_ticks.setdefault(token, tick)
 
     # --- tables ---
 
@@ -102,11 +121,27 @@ class World:
                 owner = self.session.make_ref(f"{letter}/{TAKEN}", self.caller)
                 await owner.ask(Interpreter.take_mail(), timeout=60)
                 await asyncio.sleep(3)  # With `save_every`, the row is written later.
-                self.sql(f"CREATE UNIQUE INDEX mail_{letter} ON {self._name_table(letter)} (mail)")
+                self.sql(f"CREATE UNIQUE INDEX mail_{letter} ON {self.name_table(letter)} (mail)")
                 await asyncio.sleep(1.5)  # The hosts look at their tables once a second.
 
-    def _name_table(self, letter):
+    def name_table(self, letter):
         return f"holon_state_{self.session.classes[letter].__name__}"
+
+    def sample_columns(self):
+        for letter in self.program.classes:
+            for column, values in self._read_columns(letter).items():
+                sample = ColumnSample(self.run.next_tick(), letter, column, values)
+                self.run.column_samples.append(sample)
+
+    def _read_columns(self, letter):
+        """Return the values of each column that a query can name, by the names of the keys."""
+        columns = {}
+        if not _COLUMN_OPTIONS.isdisjoint(self.program.classes[letter].options):
+            for column in _COLUMNS:
+                with suppress(Exception):  # Each database has its own error for a missing name.
+                    rows = self.sql(f"SELECT key, {column} FROM {self.name_table(letter)}")
+                    columns[column] = dict(rows)
+        return columns
 
     # --- callers ---
 
@@ -121,42 +156,83 @@ class World:
 
     async def act(self, action, delay_s):
         await asyncio.sleep(delay_s)
-        cause = self.run.causes[action]
-        if action.kind == "tell":
-            (script,) = action.scripts
-            ref = self.session.make_ref(script.key, self.caller)
-            ref.tell(self.session.make_message(script, cause))
-            self.run.tell_times_s[cause] = self.session.clock()
-        elif action.kind == "snapshot":
-            self.start_follower(action)
+        if action.host is None:
+            calling = self.call(action, self.caller)
+        else:
+            calling = self.call_in_host(action)
+        if action.kind in FOLLOWS:
+            self._follower_tasks.append(asyncio.create_task(calling))
             await asyncio.sleep(action.follows_for_s or 0)
         else:
-            is_repeated = action.again_after_s is not None
-            await self.session.call(
-                action.scripts, cause, self.caller, has_id=action.has_id, is_repeated=is_repeated
+            await calling
+
+    async def call(self, action, caller):
+        session = self.session
+        cause = self.run.causes[action]
+        first, *others = action.scripts
+        if action.kind == "tell":
+            session.make_ref(first.key, caller).tell(session.make_message(first, cause))
+            self.run.tell_times_s[cause] = session.clock()
+        elif action.kind in FOLLOWS:
+            await self._follow(action, caller)
+        elif action.kind == "stored" and others:
+            await session.call([first], cause, caller, has_id=True)
+            await session.call(others, cause, caller)
+        else:
+            await session.call(
+                action.scripts,
+                cause,
+                caller,
+                has_id=action.has_id,
+                is_repeated=action.again_after_s is not None or action.is_sent_again,
+                timeout_s=action.timeout_s,
             )
+        if action.is_sent_again:
+            ref = session.make_ref(first.key, caller)
+            with suppress(Exception):  # The model only demands that the message counts once.
+                async with asyncio.timeout(TIMEOUT_S):
+                    await ref.send(session.make_message(first, cause), id=cause.strip("<>"))
 
-    def follow(self, action, caller, context=None):
+    async def _follow(self, action, caller):
+        run = self.run
         follower = Follower(action)
-        self.run.followers.append(follower)
-        reading = self._read_items(follower, caller)
-        self._follower_tasks.append(asyncio.create_task(reading, context=context))
-
-    async def _read_items(self, follower, caller):
-        action = follower.action
-        ref = self.session.make_ref(follower.key, caller)
-        snapshot = self.session.make_message(action.scripts[0], self.run.causes[action])
+        run.followers.append(follower)
         timeout = asyncio.timeout(action.follows_for_s)
+        if action.follows_for_s is not None:
+            # The hook of a local key may run before the end of the follower has come back here.
+            loop = asyncio.get_running_loop()
+            loop.call_later(action.follows_for_s - 0.001, self.close_follower, follower)
         try:
-            async with timeout, aclosing(ref.follow(snapshot, member=action.member)) as items:
+            async with timeout, aclosing(self._open_items(action, caller)) as items:
                 async for item in items:
-                    if not self.run.is_over:
-                        follower.items.append(Item(item, self.run.next_tick()))
+                    self._note_item(follower, item)
+                    if action.rests_s is not None:
+                        await asyncio.sleep(action.rests_s)
         except Exception as error:  # noqa: BLE001  # The model judges each error.
-            if follower.is_open and not timeout.expired() and not self.run.is_over:
+            if follower.is_open and not timeout.expired() and not run.is_over:
                 follower.error = error
-        if not self.run.is_over:
-            follower.is_open = False
+        self.close_follower(follower)
+
+    def _open_items(self, action, caller):
+        (script,) = action.scripts
+        ref = self.session.make_ref(script.key, caller)
+        if action.kind == "history":
+            return ref.history(follow=True)
+        snapshot = self.session.make_message(script, self.run.causes[action])
+        return ref.follow(snapshot, member=action.member)
+
+    def _note_item(self, follower, item):
+        if self.run.is_over:
+            return
+        number, value = item if follower.action.kind == "history" else (None, item)
+        if isinstance(value, str):
+            value = value.rstrip()  # A large item has spaces behind its token.
+        follower.items.append(Item(value, self.run.next_tick(), number))
+        self.run.last_activity_s = self.session.clock()
+
+    def close_follower(self, follower):
+        if follower.is_open and not self.run.is_over:
+            follower.end_tick = self.run.next_tick()
 
     # --- the end ---
 
@@ -180,7 +256,7 @@ class World:
             quiet_s = clock() - run.last_activity_s
             if quiet_s >= self.rest_s and (quiet_s >= _RETRIES_S or not is_waiting(run)):
                 return
-            if quiet_s > 12:
+            if quiet_s > 2:
                 self.note_long_wait()
             if clock() > deadline_s:
                 run.breakdown = ("endless", f"it is not quiet after {_RUN_MAX_S} s")
@@ -205,12 +281,10 @@ class World:
         except Exception as error:  # noqa: BLE001  # The model reports it.
             self.run.breakdown = ("no_answer", f"{key} does not answer at the end: {error!r}")
             return
-        column = None
         letter, name = key.split("/")
-        if {"columns", "unique"} & set(self.program.classes[letter].options):
-            counts = dict(self.sql(f"SELECT key, count FROM {self._name_table(letter)}"))
-            column = counts.get(name, 0)
-        self.run.endings[key] = Ending(in_memory, after_load, members, history, column)
+        columns = self._read_columns(letter)
+        row = {column: get_value(column, values, name) for column, values in columns.items()}
+        self.run.endings[key] = Ending(in_memory, after_load, members, history, row)
 
 
 async def _read_view(ref):
