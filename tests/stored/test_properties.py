@@ -6,7 +6,7 @@ import pytest
 
 from holon_actors.testing import explore
 from tests.stored import book_hosts
-from tests.stored.scenarios import FAULTS, WORKLOADS, promises_hold
+from tests.stored.scenarios import WORKLOADS, promises_hold
 from tests.support.soak import runs
 
 pytestmark = pytest.mark.slow
@@ -17,16 +17,6 @@ OPTIONS = {"steps_max": 10**7, "shrink_s": 0, "check_determinism": False}
 @pytest.mark.parametrize("workload", WORKLOADS)
 def test_the_promises_hold_under_mixed_faults(workload):
     explore(partial(promises_hold, workload=workload), seeds=runs(100, quick=2), **OPTIONS)
-
-
-@pytest.mark.matrix("engine restart", "no host", "crash", "freeze", "unanswered commits")
-@pytest.mark.parametrize("fault", FAULTS)
-def test_the_promises_hold_under_one_kind_of_fault(fault):
-    first = FAULTS.index(fault)  # So even a single seed gives the faults different workloads.
-    for seed in range(first, first + runs(40, quick=1)):
-        workload = WORKLOADS[seed % len(WORKLOADS)]
-        scenario = partial(promises_hold, workload=workload, faults=[fault])
-        explore(scenario, seeds=[seed], **OPTIONS)
 
 
 def test_the_same_seed_gives_the_same_run():

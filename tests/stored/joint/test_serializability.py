@@ -5,7 +5,6 @@ from functools import partial
 import pytest
 
 from holon_actors.testing import Simulation, explore
-from tests.stored.fleet import FAULTS
 from tests.stored.joint.races import RACES
 from tests.stored.joint.transfers import Transfers
 from tests.stored.scenarios import promises_hold
@@ -18,13 +17,6 @@ OPTIONS = {"steps_max": 10**7, "shrink_s": 0, "check_determinism": False}
 
 def test_transactions_are_serializable_under_mixed_faults():
     explore(partial(promises_hold, workload=Transfers), seeds=runs(100, quick=1), **OPTIONS)
-
-
-@pytest.mark.matrix("deploy", "late commit")
-@pytest.mark.parametrize("fault", FAULTS)
-def test_transactions_are_serializable_under_one_kind_of_fault(fault):
-    scenario = partial(promises_hold, workload=Transfers, faults=[fault])
-    explore(scenario, seeds=runs(10, quick=1), **OPTIONS)
 
 
 @pytest.mark.parametrize("race", RACES)

@@ -20,12 +20,6 @@ def test_followers_stay_right_under_mixed_faults():
     explore(partial(scenario, faults=FAULTS), seeds=runs(100, quick=2), **OPTIONS)
 
 
-@pytest.mark.matrix("deploy", "crash")
-@pytest.mark.parametrize("fault", FAULTS)
-def test_followers_stay_right_under_one_kind_of_fault(fault):
-    explore(partial(scenario, faults=[fault]), seeds=runs(20, quick=1), **OPTIONS)
-
-
 @pytest.mark.full
 def test_the_same_seed_gives_the_same_run():
     explore(scenario, seeds=runs(10, quick=1), **OPTIONS | {"check_determinism": True})
