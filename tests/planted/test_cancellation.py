@@ -7,7 +7,7 @@ import pytest
 from holon_actors.durable.host.children import Children
 from holon_actors.durable.host.job_run import JobRun
 from holon_actors.durable.host.operations import Operations
-from holon_actors.durable.host.step_run import StepRun
+from holon_actors.durable.host.step_journal import StepJournal
 from holon_actors.durable.replay import tasks
 from holon_actors.durable.replay.calls import JobCall
 from holon_actors.durable.replay.failures import Failures
@@ -41,12 +41,12 @@ def test_failed_cleanup_that_a_gather_hides_is_found(monkeypatch):
 
 
 def test_a_step_that_repeats_because_of_a_cancellation_is_found(monkeypatch):
-    def lose_the_first_result(step, result):
-        if not (step._run.head.stopping and step.call.record.attempts == 1):
-            succeed(step, result)
+    def lose_the_first_result(journal, result):
+        if not (journal._job.head.stopping and journal._call.record.attempts == 1):
+            write_result(journal, result)
 
-    succeed = StepRun._succeed
-    monkeypatch.setattr(StepRun, "_succeed", lose_the_first_result)
+    write_result = StepJournal.write_result
+    monkeypatch.setattr(StepJournal, "write_result", lose_the_first_result)
     finds("repeats without a reason", "sequence", "shielded_step")
 
 

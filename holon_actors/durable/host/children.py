@@ -23,8 +23,8 @@ from holon_actors.durable.client import (
     resume_tree,
 )
 from holon_actors.durable.host.call_kind import Decision, Next, is_answered
+from holon_actors.durable.host.running_job import RunningJob
 from holon_actors.durable.host.services import JobServices
-from holon_actors.durable.host.step_run import RunningJob
 from holon_actors.durable.host.waits import Waits
 from holon_actors.durable.replay import (
     ChildCall,

@@ -232,6 +232,14 @@ class StepOutput:
         self._attempt = attempt
         self._shown: _ShownValues | None = None
 
+    def pass_to(self, call: JobCall) -> None:
+        """Continue for the call with which a replay has replaced the first one."""
+        self.call = call
+
+    def close(self) -> None:
+        """Ignore further values, as the attempt has finished."""
+        self.call = None
+
     @property
     def is_full(self) -> bool:
         """See `JobOutput.is_full`."""

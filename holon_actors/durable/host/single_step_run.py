@@ -22,7 +22,7 @@ from holon_actors.durable.host.job_output import JobOutput, StepOutput
 from holon_actors.durable.host.job_run import JobRun
 from holon_actors.durable.host.journal import count_job, record_of
 from holon_actors.durable.host.services import JobServices, Runner
-from holon_actors.durable.host.step_run import StartedStep
+from holon_actors.durable.host.steps import StartedStep
 from holon_actors.durable.replay import Permit, StepCall
 from holon_actors.flows import Flow
 from holon_actors.flows.job_output import current_sink
@@ -154,7 +154,7 @@ class SingleStepRun:
         self._state = "finishing"
         self._output.close()
         # This breaks a reference cycle, so that no garbage collection is needed to free the input.
-        self._step.output.call = None
+        self._step.output.close()
         self._free_slots()
         services.capacity.note_use(head, 0)
         services.lease.finished_steps.add(record.name)

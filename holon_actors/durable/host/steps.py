@@ -11,21 +11,31 @@ job *gives up* such transactions first, and waits for any commit that is already
 
 from collections.abc import Iterable
 from enum import Enum, auto
+from typing import Any, NamedTuple
 
+from holon_actors.durable.claiming import Release
 from holon_actors.durable.host.call_kind import Decision, Next, is_answered
+from holon_actors.durable.host.job_output import StepOutput
+from holon_actors.durable.host.running_job import RunningJob
 from holon_actors.durable.host.services import JobServices
-from holon_actors.durable.host.step_run import RunningJob, StartedStep, StepRun, Timeouts
+from holon_actors.durable.host.step_admission import Admission
+from holon_actors.durable.host.step_function import StepFunction
+from holon_actors.durable.host.step_journal import StepJournal
+from holon_actors.durable.host.step_run import StepRun
 from holon_actors.durable.host.submit_once import SubmitOnce
+from holon_actors.durable.host.timeouts import Timeouts
 from holon_actors.durable.replay import (
     JobCall,
     Pause,
+    Permit,
     Program,
     Start,
     StepCall,
     Submission,
     TimeoutCall,
 )
-from holon_actors.persistence.rows import Head, record_changes
+from holon_actors.persistence.rows import Head, JobRecord, record_changes
+from holon_actors.runtime.execution import Execution
 from holon_actors.serving.errors import OutcomeUnknown
 
 # A step that was in flight during this many crashes is not run again, and its job is paused.
@@ -42,6 +52,17 @@ class _Withdrawal(Enum):
     CANCEL = auto()  # It is cancelled, or its process is killed. A thread keeps running.
     FINISH_WITHOUT_COMMIT = auto()  # It runs to its end, but its transaction is given up.
     STOP_BETWEEN_STAGES = auto()  # Its running functions return, and no further one starts.
+
+
+class StartedStep(NamedTuple):
+    """The first attempt of a step, which has been called without a `StepRun`."""
+
+    call: StepCall
+    record: JobRecord
+    execution: Execution[Any]
+    output: StepOutput
+    free_slot: Release
+    permit: Permit | None  # That of the step's own limit, if it has one.
 
 
 class Steps:
@@ -93,7 +114,7 @@ class Steps:
         if not self._run.is_closing:
             if type(call.value) is Submission:
                 call.value.store = SubmitOnce(self._journal, self._services, call.key.text).store
-            self.running[call] = StepRun(self._run, self._services, call, self._timeouts)
+            self._start(call, None)
         return Next.NOTHING
 
     def adopt(self, program: Program, step: StartedStep) -> None:
@@ -102,15 +123,32 @@ class Steps:
         assert isinstance(event, Start)
         (call,) = event.calls
         assert isinstance(call, StepCall)
-        self.running[call] = StepRun(self._run, self._services, call, self._timeouts, step)
+        self._start(call, step)
+
+    def _start(self, call: StepCall, started: StartedStep | None) -> None:
+        """Build an attempt from its parts, and start it."""
+        run = self._run
+        services = self._services
+        admission = Admission(call, run, services, self._timeouts)
+        journal = StepJournal(call, run, services, self._timeouts)
+        function = StepFunction(call, run, services)
+        if started is not None:
+            admission.adopt(started.free_slot, started.permit)
+            journal.adopt()
+            function.adopt(started.execution, started.output)
+        step = StepRun(call, run, admission, journal, function)
+        if call.position.opens is not None:
+            call.position.opens.attempt = step
+        step.start(services.tasks.spawn)
+        self.running[call] = step
 
     # --- finishing ---
 
-    def record(self, step: StepRun) -> Decision:
+    def record(self, call: StepCall) -> Decision:
         """Note that an attempt has finished. If it has a result, that is in the step's record."""
-        del self.running[step.call]
-        self._abandoned.pop(step.call, None)
-        return _decide_next(step.call)
+        del self.running[call]
+        self._abandoned.pop(call, None)
+        return _decide_next(call)
 
     def withdraw(self, call: StepCall) -> Decision:
         """Stop a step that the code no longer waits for, as far as its kind allows."""
@@ -127,15 +165,15 @@ class Steps:
             case _Withdrawal.FINISH:
                 step.hold_back()
             case _Withdrawal.CANCEL:
-                step.give_up_transaction()
+                step.function.give_up_transaction()
                 step.stop()
             case _Withdrawal.FINISH_WITHOUT_COMMIT:
-                step.give_up_transaction()
+                step.function.give_up_transaction()
                 step.hold_back()
             case _Withdrawal.STOP_BETWEEN_STAGES:
-                step.give_up_transaction()
+                step.function.give_up_transaction()
                 step.stop_between_stages()
-        if call.has_lost and step.is_in_thread:
+        if call.has_lost and step.function.is_in_thread:
             self._to_abandon.append(step)
         return Next.NOTHING
 
@@ -146,7 +184,7 @@ class Steps:
         running = [step for step in self._to_abandon if self.running.get(step.call) is step]
         self._to_abandon = []
         for step in running:
-            if step.open_transaction is None:
+            if step.function.open_transaction is None:
                 self._abandoned[step.call] = None
                 step.call.leave_barriers()
             else:
@@ -167,7 +205,7 @@ class Steps:
             return self._give_up_transactions(reached)
         # This may be the timer of an `asyncio.timeout`, and only the code knows what that will
         # cancel. So no transaction is given up yet, but the commits in flight go first.
-        transactions = (step.open_transaction for step in self.running.values())
+        transactions = (step.function.open_transaction for step in self.running.values())
         return not any(transaction.is_committing for transaction in filter(None, transactions))
 
     def _give_up_transactions(self, calls: Iterable[JobCall]) -> bool:
@@ -178,8 +216,8 @@ class Steps:
             if call in self.running and not is_shielded:
                 steps.append(self.running[call])
         for step in steps:
-            step.give_up_transaction()
-        return all(step.open_transaction is None for step in steps)
+            step.function.give_up_transaction()
+        return all(step.function.open_transaction is None for step in steps)
 
 
 def _decide_next(call: JobCall) -> Next:
@@ -214,7 +252,7 @@ def _decide_withdrawal(
         return _Withdrawal.FINISH
     if call.step.at_most_once and call.is_left_over:
         return _Withdrawal.FINISH
-    if step.can_be_cancelled or call.has_lost:
+    if step.function.can_be_cancelled or call.has_lost:
         return _Withdrawal.CANCEL
     if call.step.at_most_once and not head.stopping:
         return _Withdrawal.FINISH_WITHOUT_COMMIT

@@ -10,7 +10,7 @@ from holon_transports.errors import ClassChanged
 from holon_actors.durable.host.call_kind import Decision, Next, is_answered
 from holon_actors.durable.host.journal import Journal
 from holon_actors.durable.host.services import JobServices
-from holon_actors.durable.host.step_run import Timeouts
+from holon_actors.durable.host.timeouts import Timeouts
 from holon_actors.durable.host.waits import WaitResult, Waits
 from holon_actors.durable.replay import (
     BackoffCall,
