@@ -103,7 +103,7 @@ class RetryAfter(HolonError):
     - An engine waits, if the deadline and the retry budget allow it. It counts the starts of the
       execution.
     - A consumer waits, and the message keeps its slot. It counts the attempts of the message.
-    - An entity waits before it retries a stored message or a reminder. The attempt is always 1.
+    - A stored actor waits before it retries a message or a reminder. The attempt is always 1.
     - For a mesh router, a coordinator and a server, it is an ordinary exception. The count starts
       at 1 on each node or worker.
 

@@ -40,7 +40,7 @@ class IdempotencyStore(Protocol):
     - A key identifies the request as the client sent it. A retry at `/pay` gets the first response
       even after a deploy has raised the flow's version. `/pay@1` and `/pay@2` are different
       requests.
-    - For gRPC, jobs and entities, a field that is set to its default counts as left out.
+    - For gRPC, jobs and stored actors, a field that is set to its default counts as left out.
     - A GET whose key belongs to another request runs without the key, because clients keep their
       headers when they follow a redirect.
     - Quotes around a key are not part of it. For a job or an `--idempotency-store`, a quote at only

@@ -1,8 +1,8 @@
 """The files and databases in which Holon keeps its data. Applications rarely use them directly.
 
 A *store* is an ordered table of rows in SQLite, PostgreSQL or memory, on which durable jobs and
-entities are built. Start with `store.py`. A *disk* is a directory of files that survive a crash,
-for journals. Start with `disk.py`. Only the names of the disk are exported here.
+stored actors are built. Start with `store.py`. A *disk* is a directory of files that survive a
+crash, for journals. Start with `disk.py`. Only the names of the disk are exported here.
 
 `Told` is the type of a callback for the end of a sync. It gets the error, or None on success.
 """

@@ -1,8 +1,8 @@
 """Testing of durable applications, and of concurrent programs and whole clusters.
 
-`TestEngine` runs jobs and entities in memory and skips time, `crash_test` tries a fault at each of
-their steps, and `check_replay` checks saved jobs against new code. `get_effects` shows what a
-stored actor has done in direct calls.
+`TestEngine` runs jobs and stored actors in memory and skips time, `crash_test` tries a fault at
+each of their steps, and `check_replay` checks saved jobs against new code. `get_effects` shows what
+a stored actor has done in direct calls.
 
 `Simulation` runs one scenario, `explore` runs it under many seeds, `simulated` does so in pytest,
 and `check_linearizable` checks a history of calls. The modules `strategies` and `stateful` have

@@ -48,8 +48,8 @@ def crash_test(
     as "crash after charge#1". Returns the points.
 
     Each run has a new `TestEngine`. After the scenario, time is skipped until no job has a timer
-    and the reminders of entities have fired, and then the invariant is checked. A run fails if a
-    job is paused or never runs out of timers (`JobStuck`), the invariant raises or returns False,
+    and the reminders of stored actors have fired, and then the invariant is checked. A run fails if
+    a job is paused or never runs out of timers (`JobStuck`), the invariant raises or returns False,
     or the scenario raises. Exceptions of the scenario are ignored after an error, a cancel, or a
     crash in a step with `idempotent=False`. The run without faults warns if it ends with a job that
     still waits, a reminder that has not fired, or a dead letter.

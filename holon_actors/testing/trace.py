@@ -54,7 +54,7 @@ class Event:
         kind: For messages "sent", "asked", "arrived" (from another node), "handled", "answered" and
             "dropped" (a dead letter); for actors "spawned", "failed", "restarted" and "ended"; for
             nodes "started", "crashed", "paused", "busy" and "resumed"; for durable jobs and
-            entities "job", "step", "turn" and "error"; and others for faults.
+            stored actors "job", "step", "turn" and "error"; and others for faults.
         node: The name of the actor system concerned.
         who: The sender or the subject of the event. May be empty.
         whom: The receiver or the object of the event. May be empty.

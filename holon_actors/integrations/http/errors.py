@@ -16,9 +16,9 @@ class HttpCallError(HolonError):
     parts of the input, each with "detail" and "pointer". `retry_after` is in seconds. `instance`
     identifies this occurrence in the server's log, or is None.
 
-    If a flow fails because of a call to an entity, the problem's `type` is that of a failed flow,
-    and the status gives the cause. The flow has run up to that call, so `HttpClient` does not retry
-    it.
+    If a flow fails because of a call to a stored actor, the problem's `type` is that of a failed
+    flow, and the status gives the cause. The flow has run up to that call, so `HttpClient` does not
+    retry it.
 
     | Error | Status | gRPC |
     |---|---|---|

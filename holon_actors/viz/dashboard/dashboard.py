@@ -46,7 +46,7 @@ class Dashboard(Lifecycle):
 
     - `system`: an `ActorSystem` of this process, or several by name. The page adds up their calls,
       and shows the actors of one at a time.
-    - `store`: the address of a store, as for `DurableEngine`, whose jobs, schedules and entities
+    - `store`: the address of a store, as for `DurableEngine`, whose jobs, schedules and keys
       are shown. It needs no `system` and no running engine, and is never created here.
     - `port`: 0 picks a free one, see `address`.
     - `tokens`: a user who has one of these tokens can stop actors and send messages from the page.
