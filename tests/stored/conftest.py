@@ -5,7 +5,7 @@ import pytest
 from holon_actors.actors.keyed import fence, service, store_hosts
 from holon_actors.stored.for_engines import calls
 from holon_actors.stored.inbox import inbox_reader
-from holon_actors.stored.turns import instance
+from holon_actors.stored.turns import instance, runner
 from holon_actors.stored.writes import key_services, key_state, outbox, recorder
 
 _MODULES = (
@@ -16,6 +16,7 @@ _MODULES = (
     key_state,
     outbox,
     recorder,
+    runner,
     fence,
     service,
     store_hosts,

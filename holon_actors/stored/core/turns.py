@@ -1,4 +1,4 @@
-"""What a kind of strict turn decides. `turns.runner` runs all kinds, and carries the decisions out.
+"""What a kind of strict turn decides. `turns.runner` carries the decisions out.
 
 A *turn* is the run of one handler. A *strict* one takes effect once: the write that has its changes
 also has rows of its own, such as the id of an ask, or the end of a stored message. A *checkpoint*
@@ -36,6 +36,11 @@ class Ending(NamedTuple):
 
 class StrictTurn(Protocol):
     """What the checkpoints need of the open strict turn."""
+
+    @property
+    def is_held(self) -> bool:
+        """True for a `HeldTurn`."""
+        ...
 
     @property
     def has_rows(self) -> bool:

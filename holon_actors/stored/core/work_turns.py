@@ -75,6 +75,7 @@ class WorkTurn:
         "work",
     )
 
+    is_held = False
     has_rows = keeps_default = True
 
     def __init__(
