@@ -18,6 +18,7 @@ from holon_actors.stored.joint.desk import Desk
 from holon_actors.stored.joint.doubt import Doubt
 from holon_actors.stored.joint.guest import Guest
 from holon_actors.stored.joint.leader import Batch
+from holon_actors.stored.turns.hold import Hold
 from holon_actors.stored.turns.instance import Instance
 from holon_actors.stored.writes.key_state import StoredKey
 from holon_actors.testing import Simulation
@@ -128,7 +129,7 @@ async def wait_for_ever(guest):
     return await guest._rounds.get()
 
 
-def hide_a_loss(_claim):
+def hide_a_loss(_hold):
     return False
 
 
@@ -149,7 +150,7 @@ def run_without_a_lease(run, keys):
 # Each bug has its patch, and the faults under which the property finds it.
 BUGS = {
     "a refusal undoes nothing": (Instance, "undo", do_nothing, []),
-    "an id is not stored": (Claim, "add_rows", do_nothing, ["crash", "flaky link"]),
+    "an id is not stored": (Hold, "add_rows", do_nothing, ["crash", "flaky link"]),
     "a share has an order of its own": (Guest, "__init__", run_a_share_backwards, []),
     "a share keeps what is left out": (ShareRun, "_rewind", keep_what_is_left_out, []),
     "an undo keeps the effects": (Transactions, "restore_staged", do_nothing, []),
@@ -201,7 +202,7 @@ RARE_BUGS = {
         races.a_leader_is_lost_between_two_rounds,
     ),
     "a snapshot confirms no hold": (
-        (Claim, "is_lost", property(hide_a_loss)),
+        (Hold, "is_lost", property(hide_a_loss)),
         races.a_key_of_a_snapshot_is_killed_and_then_changed,
     ),
     "a batch has an id twice": (

@@ -12,6 +12,7 @@ from holon_actors.stored.live.feed import Feed
 from holon_actors.stored.live.relay import Relay
 from holon_actors.stored.live.snapshot_asks import SnapshotAsks
 from holon_actors.stored.turns.instance import Instance
+from holon_actors.stored.turns.shell import TurnShell
 from tests.planted.kit import assert_found
 from tests.stored.live import test_feed_decisions, test_followers, test_members
 from tests.stored.live.boards import Boards
@@ -70,8 +71,8 @@ def show_the_gap_at_once(transactions):
     transactions._shell.show_gap()
 
 
-def cover_without_a_joint_write(instance):
-    instance.feed.cover(instance.writes)
+def cover_without_a_joint_write(shell):
+    shell._instance.feed.cover(shell._instance.writes)
 
 
 def call_the_hook_at_once(plan, _not_before, first_backoff_s):
@@ -115,7 +116,7 @@ RARE_BUGS = {
         test_followers.test_a_banned_user_gets_the_items_of_the_ban_and_none_of_the_next_handler,
     ),
     "a broadcast leaves before its joint write": (
-        (Instance, "cover_items", cover_without_a_joint_write),
+        (TurnShell, "cover_items", cover_without_a_joint_write),
         test_followers.test_a_broadcast_shares_the_fate_of_its_transaction,
     ),
     "a member leaves with its first tab": (

@@ -5,18 +5,18 @@ import pytest
 from holon_actors.actors.keyed import fence, service, store_hosts
 from holon_actors.stored.for_engines import calls
 from holon_actors.stored.inbox import inbox_reader
-from holon_actors.stored.turns import instance, runner
+from holon_actors.stored.turns import runner, shell
 from holon_actors.stored.writes import key_services, key_state, outbox, recorder
 
 _MODULES = (
     calls,
     inbox_reader,
-    instance,
     key_services,
     key_state,
     outbox,
     recorder,
     runner,
+    shell,
     fence,
     service,
     store_hosts,

@@ -44,8 +44,8 @@ class FailedPart(NamedTuple):
     message: Any = None
 
 
-class HeldKey(Protocol):
-    """One key that a share has claimed. Its parts are a stack."""
+class ClaimedKey(Protocol):
+    """One key that a share wants."""
 
     @property
     def name(self) -> KeyName:
@@ -65,6 +65,15 @@ class HeldKey(Protocol):
     def uses(self) -> dict[str, UsedId | None]:
         """The earlier use of each id that its transactions have."""
         ...
+
+    @property
+    def hold(self) -> HeldKey:
+        """The key itself, once it is ready."""
+        ...
+
+
+class HeldKey(Protocol):
+    """One key that a share has got. Its parts are a stack."""
 
     @property
     def transaction_count(self) -> int:
@@ -121,7 +130,8 @@ class Entry:
     number: int  # Its position in the batch.
     request: Transact
     parts: Sequence[Any]
-    keys: list[HeldKey] = field(default_factory=list)  # There is one for each part.
+    keys: Sequence[HeldKey] = ()  # There is one for each part, once all its claims are ready.
+    claims: list[ClaimedKey] = field(default_factory=list)
     outcome: Outcome | None = None  # None stands for a transaction that has yet to run.
     result: Any = None  # With a yes, this has the replies of each part.
     refuser: HeldKey | None = None  # A refusal has seen the state of this key.
@@ -159,19 +169,21 @@ class ShareRun:
         """End the transactions that must not run, as the wait for their keys is over."""
         for entry in self.entries:
             if entry.outcome is None:
-                hindrance = self._find_hindrance(entry, store_id)
+                hindrance = self._take_keys(entry, store_id)
                 if hindrance is not None:
                     entry.end(*hindrance)
 
-    def _find_hindrance(self, entry: Entry, store_id: bytes) -> tuple[Outcome, Any] | None:
-        for key in entry.keys:
-            if key.problem is not None:
-                return Outcome.OBSTACLE, str(key.problem) or repr(key.problem)
-            if not key.is_ready:
-                return Outcome.BUSY, key.name
+    def _take_keys(self, entry: Entry, store_id: bytes) -> tuple[Outcome, Any] | None:
+        """Give a transaction the holds of its claims. Return its outcome if it must not run."""
+        for claim in entry.claims:
+            if claim.problem is not None:
+                return Outcome.OBSTACLE, str(claim.problem) or repr(claim.problem)
+            if not claim.is_ready:
+                return Outcome.BUSY, claim.name
+        entry.keys = [claim.hold for claim in entry.claims]
         request = entry.request
-        for key in entry.keys:
-            used = key.uses[request.id] if request.id else None
+        for claim in entry.claims:
+            used = claim.uses[request.id] if request.id else None
             if used is not None:
                 error = refuse_repeat(request, used)
                 return (Outcome.REPEATED, None) if error is None else (Outcome.REFUSED, error)
@@ -242,7 +254,8 @@ class ShareRun:
         for begun_count, position in enumerate(order, 1):
             key = keys[position]
             self._byte_count -= key.byte_count
-            result = replies[position] = key.run_part(entry.request, entry.parts[position][2])
+            _, _, messages = entry.parts[position]
+            result = replies[position] = key.run_part(entry.request, messages)
             self._byte_count += key.byte_count
             if isinstance(result, FailedPart):
                 self._judge_failure(entry, key, result)
@@ -295,7 +308,9 @@ class ShareRun:
 
     def has_refused_none(self, left_out: Collection[int]) -> bool:
         """Return whether all transactions have a yes, apart from those left out before."""
-        return all(each.outcome is Outcome.YES or each.number in left_out for each in self.entries)
+        return all(
+            entry.outcome is Outcome.YES or entry.number in left_out for entry in self.entries
+        )
 
 
 def refuse_other_store(address: object) -> ConfigError:

@@ -26,9 +26,9 @@ from holon_actors.stored.core.joint import Participant, Phase
 from holon_actors.stored.core.leading import Agreement, Judgement, Round, judge, split_if_stuck
 from holon_actors.stored.core.lines import Enlisted
 from holon_actors.stored.core.shares import Entry
-from holon_actors.stored.joint.claim import Claim
 from holon_actors.stored.joint.peers import Peer, identify_host
 from holon_actors.stored.joint.share import Share
+from holon_actors.stored.turns.hold import Hold
 
 if TYPE_CHECKING:
     from holon_actors.stored.joint.desk import Desk
@@ -258,23 +258,23 @@ class Batch:
         lead = transaction.lines.index(transaction.line)
         verdict = Verdict(int(Outcome.YES), replies, lead, heat)
         self._desk.lines.remove(transaction)
-        self._answer_when_idle(transaction, verdict, cast("list[Claim]", entries[0].keys))
+        self._answer_when_idle(transaction, verdict, cast("Sequence[Hold]", entries[0].keys))
 
     def _answer_when_idle(
         self,
         transaction: Enlisted,
         verdict: Verdict,
-        claims: Sequence[Claim],
+        holds: Sequence[Hold],
         _error: BaseException | None = None,
     ) -> None:
         """Answer a stored transaction once its keys here have created their jobs, or have erased.
 
         The keys are free meanwhile, and other transactions of the batch do not wait.
         """
-        for index, claim in enumerate(claims):
-            if claim.is_writing:
-                rest = claims[index + 1 :]
-                claim.call_after_write(partial(self._answer_when_idle, transaction, verdict, rest))
+        for index, hold in enumerate(holds):
+            if hold.is_writing:
+                rest = holds[index + 1 :]
+                hold.call_after_write(partial(self._answer_when_idle, transaction, verdict, rest))
                 return
         self._desk.answer(transaction, verdict)
 

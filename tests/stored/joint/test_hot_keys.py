@@ -22,7 +22,7 @@ from holon_actors.actors.keyed.stored_messages import Transact
 from holon_actors.durable import DurableEngine, KeyReused
 from holon_actors.stored.core import batches
 from holon_actors.stored.core.joint import Vote
-from holon_actors.stored.joint import claim
+from holon_actors.stored.turns import hold
 from holon_actors.testing import Constant, StoreProfile
 from holon_actors.viz import metrics_registry
 from tests.stored.joint.wallets import Adding, Funds, Wallet
@@ -220,7 +220,7 @@ async def test_a_handler_that_exits_leaves_no_change_to_be_stored():
         shop = system.cluster.ref(Shop, "shop")
         # The cancellation stands for an exit, which would end the test's own event loop.
         with (
-            mock.patch.object(claim, "ends_program", return_value=True),
+            mock.patch.object(hold, "ends_program", return_value=True),
             pytest.raises(ActorStopped),
         ):
             await transact((shop, Shop.add_and_cancel()))

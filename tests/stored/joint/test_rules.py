@@ -18,7 +18,8 @@ from holon_actors import (
 from holon_actors.durable import DurableEngine, KeyReused, OutcomeUnknown
 from holon_actors.storage.store import StoreFailure, Write
 from holon_actors.stored.core.ids import KeyIds
-from holon_actors.stored.joint import claim, probes
+from holon_actors.stored.joint import probes
+from holon_actors.stored.turns import hold
 from holon_actors.viz import metrics_registry
 from tests.stored.joint.wallets import (
     STARTS,
@@ -117,7 +118,7 @@ async def test_a_host_that_refuses_the_repeat_of_a_committed_attempt_gives_no_re
     await asyncio.sleep(0.5)
     load_ask = mock.Mock(side_effect=error)
     with (
-        mock.patch.object(claim, "load_ask", load_ask),
+        mock.patch.object(hold, "load_ask", load_ask),
         mock.patch.object(probes, "load_ask", load_ask),
     ):
         bank.sim.crash("a")
