@@ -13,7 +13,7 @@ from holon_actors.actors.keyed.departure import Departure
 from holon_actors.actors.keyed.lanes.server import LaneServer
 from holon_actors.durable import CodecError
 from holon_actors.stored.callers import sending
-from holon_actors.stored.core import rows as key_rows
+from holon_actors.stored.core import work_failures, work_queue
 from holon_actors.stored.core.rows import KeyRows
 from holon_actors.stored.core.transactions import Transactions
 from holon_actors.stored.core.work_turns import WorkTurn
@@ -149,7 +149,7 @@ BUGS = {
     ),
     # A message whose handler has saved counts once.
     "a saved message runs again": (
-        (KeyRows, "mark_saved_changes", does_nothing),
+        (work_queue, "mark_saved_changes", does_nothing),
         during("save", "crash"),
         f"{TWICE}|does not end",
     ),
@@ -177,17 +177,17 @@ BUGS = {
     ),
     # A handler that kills its host is found, and no other.
     "a crash is not counted": (
-        (KeyRows, "count_crash_if_late", does_nothing),
+        (work_failures, "count_crash_if_late", does_nothing),
         book_hosts.poison_message,
         "it has crashed",
     ),
     "a bystander is blamed": (
-        (KeyRows, "count_blames", blames_each_message),
+        (work_failures, "count_blames", blames_each_message),
         book_hosts.poison_message,
         "the dead letters are",
     ),
     "a poison reminder repeats": (
-        (key_rows, "replace", keeps_the_interval),
+        (work_failures, "replace", keeps_the_interval),
         partial(book_hosts.poison_message, kinds=["periodic"]),
         "it has crashed",
     ),

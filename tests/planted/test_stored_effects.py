@@ -6,7 +6,7 @@ from functools import partial
 import pytest
 
 from holon_actors.durable import StateUnreadable
-from holon_actors.stored.core import commands
+from holon_actors.stored.core import commands, effect_rows, work_queue
 from holon_actors.stored.core.ids import KeyIds
 from holon_actors.stored.core.inbox import Inbox
 from holon_actors.stored.core.rows import KeyRows
@@ -22,10 +22,10 @@ from tests.stored.scenarios import promises_hold
 # `test_right_programs.py` runs this one without a bug.
 scenario = partial(promises_hold, workload=Payments, faults=["crash"])
 
-apply_effects = KeyRows.apply_effects
+apply_effects = effect_rows.apply_effects
 begin_read = Inbox.begin_read
 end_read = Inbox.end_read
-end_work = KeyRows.end_work
+end_work = work_queue.end_work
 find_events = Tail.find_events
 stage_effects = Transactions.stage_effects
 take_back_write = KeyRows.take_back_write
@@ -85,11 +85,11 @@ def publishes_before_the_commit(monkeypatch):
     def apply_and_publish(rows, effects, *options):
         apply_effects(rows, effects, *options)
         for histories in hosts:
-            if histories._hosted.connection.now == rows._now and effects.events:
+            if histories._hosted.connection.now == rows.now and effects.events:
                 histories._note_stored(rows.name.key, rows.head.events, effects.events)
 
     monkeypatch.setattr(Histories, "__init__", build_and_list)
-    monkeypatch.setattr(KeyRows, "apply_effects", apply_and_publish)
+    monkeypatch.setattr(effect_rows, "apply_effects", apply_and_publish)
 
 
 def overlooks_dropped_messages(rows, stored, _dropped, *others, **options):
@@ -97,7 +97,7 @@ def overlooks_dropped_messages(rows, stored, _dropped, *others, **options):
 
 
 def forgets_the_rejected_rows(rows, stored):
-    rows.sent = ({}, rows.sent[1])
+    rows.sent_rows = {}
     take_back_write(rows, stored)
 
 
@@ -108,7 +108,7 @@ BUGS = {
     # An effect is stored with its change, or not at all.
     "an effect is not undone": (Transactions, "stage_effects", applies_effects_at_once, CALM, ""),
     # A message takes effect once, and in its sender's order.
-    "a message ends late": (KeyRows, "end_work", ends_work_late, CALM, "twice"),
+    "a message ends late": (work_queue, "end_work", ends_work_late, CALM, "twice"),
     "a read repeats a message": (Inbox, "begin_read", reads_ended_messages, CALM, "twice"),
     "a page is out of order": (Inbox, "end_read", reverses_pages, CALM, "out of order"),
     "nobody polls": (Waker, "_poll", waits_for_nothing, CRASHES, "still wait"),

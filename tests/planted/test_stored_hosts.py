@@ -7,8 +7,8 @@ import re
 
 import pytest
 
+from holon_actors.stored.core import work_queue
 from holon_actors.stored.core.ids import KeyIds
-from holon_actors.stored.core.rows import KeyRows
 from holon_actors.stored.core.writes import KeyWrites
 from holon_actors.stored.turns import instance
 from tests.planted.test_stored_actors import releases_at_once
@@ -38,7 +38,7 @@ def look_up_no_id(system):
 
 
 def end_messages_late(system):
-    KeyRows.end_work = ends_work_late
+    work_queue.end_work = ends_work_late
     ledgers.setup(system)
 
 

@@ -6,6 +6,7 @@ import pytest
 
 from holon_actors.persistence.submits.job_calls import KeyCalls
 from holon_actors.storage.store import ABSENT
+from holon_actors.stored.core import work_queue
 from holon_actors.stored.core.rows import KeyRows
 from holon_actors.stored.core.transactions import Transactions
 from tests.planted.kit import assert_found
@@ -16,7 +17,7 @@ from tests.stored.scenarios import promises_hold
 scenario = partial(promises_hold, workload=JobDesks, faults=["crash"])
 
 apply = KeyCalls.apply
-consume = KeyRows.consume
+consume = work_queue.consume
 restore_staged = Transactions.restore_staged
 send_events = KeyCalls._send_events
 
@@ -77,7 +78,13 @@ BUGS = {
     "a delete silences nothing": (KeyRows, "is_silenced", does_nothing, CALM, "before a delete"),
     "a load forgets a delete": (KeyRows, "put_delete_mark", does_nothing, CALM, "before a delete"),
     "an undo keeps a cron": (Transactions, "restore_staged", keeps_undone_reminders, CALM, NO_UNDO),
-    "each missed time runs": (KeyRows, "consume", runs_each_missed_time, ["no host"], "run twice"),
+    "each missed time runs": (
+        work_queue,
+        "consume",
+        runs_each_missed_time,
+        ["no host"],
+        "run twice",
+    ),
 }
 
 

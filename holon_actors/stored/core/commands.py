@@ -13,6 +13,7 @@ from collections.abc import Collection
 
 from holon_actors.persistence.rows import Reminder, Work, entity_layouts
 from holon_actors.storage.store import ABSENT
+from holon_actors.stored.core import work_queue
 from holon_actors.stored.core.rows import KeyRows
 
 
@@ -23,9 +24,8 @@ def has_only_met_commands(rows: KeyRows, expected: int, stored: KeyRows, *, is_s
     """
     if stored.row_version != ABSENT:
         return entity_layouts.is_left_by_commands(expected, stored.row_version)
-    assert rows.sent is not None
-    _, index_rows = rows.sent
-    was_prunable = rows.name.deleted_key in index_rows
+    assert rows.index_before_sent is not None
+    was_prunable = rows.name.deleted_key in rows.index_before_sent
     return is_sure and was_prunable and rows.has_history_of(stored)
 
 
@@ -34,7 +34,8 @@ def list_read_messages(rows: KeyRows) -> list[bytes]:
     page = () if rows.inbox is None else rows.inbox.page
     ended = [work for notes in (rows.sent_notes, rows.notes) if notes for work in notes.ended]
     message_keys = [work.key for work in (*ended, *page) if work.reminder is None]
-    return [key for key in dict.fromkeys([*message_keys, rows.failed_message_key]) if key]
+    message_keys.append(work_queue.get_failed_message_key(rows))
+    return [key for key in dict.fromkeys(message_keys) if key]
 
 
 def take_over_drops(
@@ -66,11 +67,11 @@ def take_over_drops(
                 return False
             if reminder.name not in stored.reminders:
                 drops[reminder.name] = None
-    if rows.failed_message_key in dropped_messages:
-        rows.forget_failure()
+    if work_queue.get_failed_message_key(rows) in dropped_messages:
+        work_queue.forget_failure(rows)
     if rows.inbox is not None:
         rows.inbox.resume(dropped_messages)
-    rows.change_reminders(drops)
+    work_queue.change_reminders(rows, drops)
     return True
 
 

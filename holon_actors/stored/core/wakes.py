@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from holon_actors.errors import ConfigError
-from holon_actors.persistence.rows import Name, entity_layouts, keys, unpack
+from holon_actors.persistence.rows import Name, entity_layouts, keys
 from holon_actors.storage.store import Range, Row
 from holon_actors.util.backoff import backoff_s
 
@@ -76,7 +76,7 @@ class Poll:
         self.next_page = page._replace(start=start) if len(rows) == PAGE_ROWS else None
 
     def _decode(self, row: Row) -> DueRow:
-        key: str = unpack(row.value)[0]
+        key = entity_layouts.read_woken_key(row.value)
         if row.key.startswith(self._markers):
             sent_at = entity_layouts.find_sent_time(Name(self._name, key), row.key)
             return DueRow(row.key, key, True, sent_at)

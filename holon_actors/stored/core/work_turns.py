@@ -12,8 +12,9 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holon_actors.errors import Rejected, RowRefused
 from holon_actors.persistence.errors import PoisonMessage
-from holon_actors.persistence.rows import Seeds, SendId, Stored, UsedId, Work
+from holon_actors.persistence.rows import Seeds, SendId, Stored, UsedId, Work, entity_layouts
 from holon_actors.persistence.rows.crash_limits import CRASHES_TO_ISOLATE, POISON_BLAMES
+from holon_actors.stored.core import work_failures, work_queue
 from holon_actors.stored.core.ids import KeyIds, reused
 from holon_actors.stored.core.rows import KeyRows
 from holon_actors.stored.core.turns import Ending, Report
@@ -24,6 +25,7 @@ if TYPE_CHECKING:
 # During a deploy, an old host cannot read the message of a new handler. Such work is retried until
 # it is this late.
 _DEPLOY_S = 3_600.0
+_DEFAULT_RETENTION_S = 7 * 86_400
 _UNREADABLE = (
     "cannot be read by the code of this host, which may be older than its sender's; it is retried"
     " for an hour, and later messages wait"
@@ -107,9 +109,9 @@ class WorkTurn:
         if used is not None and used.has_taken_effect:
             return self._end_as_duplicate(used)
         if work.stored.update is not None and rows.is_silenced(work):
-            rows.end_work(work)
+            work_queue.end_work(rows, work)
             return Ending(needs_write=True)
-        if rows.head.saved_messages and rows.has_saved_changes(work.key):
+        if rows.head.saved_messages and work_queue.has_saved_changes(rows, work.key):
             return self.give_up(Rejected(_INTERRUPTED))
         try:
             self.message = self._recipient.load_message(work.stored)
@@ -120,7 +122,7 @@ class WorkTurn:
             return self.fail(Rejected(f"{problem}; send to an ordinary handler"))
         if self._refusal is not None:
             return self.fail(self._refusal)
-        self.seeds = rows.open_seeds(work)
+        self.seeds = work_queue.open_seeds(rows, work)
         return None
 
     def _end_as_duplicate(self, used: UsedId) -> Ending:
@@ -128,9 +130,9 @@ class WorkTurn:
         stored = self.work.stored
         assert stored.id is not None
         send_id = SendId(*stored.id)
-        self._rows.cancel_sender_expiry(send_id)
+        self._cancel_sender_expiry(send_id)
         if used.is_for(send_id.digest, stored.wire_digest, stored.request_digest):
-            self._rows.end_work(self.work)
+            work_queue.end_work(self._rows, self.work)
             return Ending(needs_write=True)
         stored.id = None  # A replay must not meet the other message's id again.
         return self.give_up(reused(send_id.id))
@@ -143,14 +145,14 @@ class WorkTurn:
         if now >= work.stored.sent_at + _DEPLOY_S:
             return self.fail(error)
         if work.reminder is not None:
-            rows.allow_further_retry()
+            work_failures.allow_further_retry(rows)
             return self.fail(error)
         text = self._recipient.describe_error(error).text
         report = None
-        if not rows.count_failures(work.key):
+        if not work_failures.count_failures(rows, work.key):
             report = Report(False, f"{self._describe()} {_UNREADABLE}: {text}")
         # Later messages wait, so a backoff must not outlast the deploy.
-        rows.plan_early_retry(work, text, now)
+        work_failures.plan_early_retry(rows, work, text, now)
         return Ending(outcome="failed", report=report, needs_write=True)
 
     # --- during the handler ---
@@ -168,17 +170,17 @@ class WorkTurn:
         rows = self._rows
         work = self.work
         if self._is_finished:
-            rows.end_work(work)
+            work_queue.end_work(rows, work)
             self._take_over_id(is_applied=True)
             return
-        if not rows.is_current(work):
+        if not work_queue.is_current(rows, work):
             return
         # The next run of this work must not repeat what `save` or `stash` stores.
         if self.seeds is not None and self.seeds.position:
-            rows.set_position(work.key, self.seeds.position)
+            work_queue.set_position(rows, work.key, self.seeds.position)
         if self.has_saved_changes and work.reminder is None:
             # A handler that stashes its message asks for a further run.
-            rows.mark_saved_changes(work.key, has_saved=not self._is_stashed)
+            work_queue.mark_saved_changes(rows, work.key, has_saved=not self._is_stashed)
 
     # --- after the handler ---
 
@@ -194,15 +196,15 @@ class WorkTurn:
         work = self.work
         self.waits_in_stash = False
         # The handler may have replaced its reminder, and saved that.
-        if not rows.is_current(work):
+        if not work_queue.is_current(rows, work):
             return self.give_up(error)
-        attempts = 1 + rows.count_failures(work.key)
+        attempts = 1 + work_failures.count_failures(rows, work.key)
         _, text, asked_wait = self._recipient.describe_error(error)
-        is_final = isinstance(error, Rejected) or rows.has_saved_changes(work.key)
+        is_final = isinstance(error, Rejected) or work_queue.has_saved_changes(rows, work.key)
         if self._recipient.has_user_tables and error is self._refusal:
             is_final |= isinstance(error, RowRefused) and error.is_duplicate
         now = self._recipient.read_latest_time()
-        if is_final or not rows.plan_retry(work, text, now, asked_wait):
+        if is_final or not work_failures.plan_retry(rows, work, text, now, asked_wait):
             return self.give_up(error, attempts)
         if work.reminder is None and attempts == 1:
             text += "; later messages wait, so raise Rejected if a retry cannot help"
@@ -212,7 +214,7 @@ class WorkTurn:
     def give_up(self, error: BaseException, attempts: int = 1) -> Ending:
         """Make a dead letter of the work."""
         failure = self._recipient.describe_error(error)
-        self._rows.end_as_dead_letter(self.work, failure.data, attempts)
+        work_failures.end_as_dead_letter(self._rows, self.work, failure.data, attempts)
         return self._report_dead_letter(failure)
 
     def give_up_as_poison(self) -> Ending:
@@ -220,7 +222,7 @@ class WorkTurn:
         crashes = CRASHES_TO_ISOLATE + POISON_BLAMES
         error = PoisonMessage(*self._rows.name, self.work.kind, crashes)
         failure = self._recipient.describe_error(error)
-        self._rows.end_as_poison(self.work, failure.data, crashes)
+        work_failures.end_as_poison(self._rows, self.work, failure.data, crashes)
         return self._report_dead_letter(failure)
 
     def _report_dead_letter(self, failure: Failure) -> Ending:
@@ -231,9 +233,23 @@ class WorkTurn:
     def _take_over_id(self, *, is_applied: bool) -> None:
         """Let the key keep the id that a caller has given to its `send`, if there is one."""
         stored = self.work.stored
-        if stored.id is not None:
-            assert self._ids is not None
-            self._ids.use(*self._rows.take_over_id(stored, is_applied=is_applied))
+        if stored.id is None:
+            return
+        send_id = SendId(*stored.id)
+        self._cancel_sender_expiry(send_id)
+        used = UsedId(send_id.digest, None, send_id.job, is_applied, stored.wire_digest)
+        used.request_digest = stored.request_digest
+        keep_until = send_id.expires_at or 0.0
+        if round(keep_until - stored.sent_at) == _DEFAULT_RETENTION_S:
+            keep_until = 0.0  # A sender that has the default leaves the choice to the host.
+        assert self._ids is not None
+        self._ids.use(self._rows.name.id_key(send_id.id), used, keep_until)
+
+    def _cancel_sender_expiry(self, send_id: SendId) -> None:
+        """Remove the expiry that a message's sender has given to its id."""
+        if send_id.expires_at is not None:
+            id_key = self._rows.name.id_key(send_id.id)
+            self._rows.put(entity_layouts.id_expiry(id_key, send_id.expires_at), None)
 
     def _describe(self) -> str:
         kind = "" if self.message is None else f" ({type(self.message).__name__})"

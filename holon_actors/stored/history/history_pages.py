@@ -9,7 +9,8 @@ from typing import NamedTuple
 
 from holon_actors.actors.keyed.stored_messages import HistoryPage, ReadHistory
 from holon_actors.persistence.connection import StoreConnection
-from holon_actors.persistence.rows import EntityHead, Name, keys, unpack
+from holon_actors.persistence.rows import EntityHead, Name, keys
+from holon_actors.persistence.rows.entity_layouts import read_last_deleted_event
 from holon_actors.storage.store import Range, Row
 from holon_actors.stored.core.tails import PAGE_BYTES, PAGE_EVENTS
 
@@ -30,7 +31,7 @@ class Bounds(NamedTuple):
     @classmethod
     def decode(cls, heads: Sequence[Row], removals: Sequence[Row]) -> Bounds:
         """Return what those rows hold. Raises `ConfigError` if one is damaged."""
-        removed_until: int = unpack(removals[0].value)[0] if removals else 0
+        removed_until = read_last_deleted_event(removals[0].value) if removals else 0
         newest = EntityHead.of(heads[0].value).events if heads else 0
         return cls(removed_until, newest or removed_until)
 

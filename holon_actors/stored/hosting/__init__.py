@@ -1,6 +1,5 @@
 """Builds all that a name has on a host. Start with the constructor in `name_host`.
 
-- `hosted_store` gives the store of all names its desk for transactions.
 - `table_opener` finds out whether a name has SQL tables.
 - `state_pages` answers listings, and `cleanup` does the work that no key does by itself.
 """

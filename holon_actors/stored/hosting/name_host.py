@@ -37,11 +37,11 @@ from holon_actors.persistence.rows import Name
 from holon_actors.stored.actor import StoredActor
 from holon_actors.stored.history.history_serving import Histories
 from holon_actors.stored.hosting.cleanup import Cleanup
-from holon_actors.stored.hosting.hosted_store import HostedStore
 from holon_actors.stored.hosting.table_opener import TableOpener
 from holon_actors.stored.inbox.wake import Wake, hide_wakes
 from holon_actors.stored.shared.hosted_name import HostedName
 from holon_actors.stored.shared.roster_rows import name_permit
+from holon_actors.stored.shared.shared_store import SharedStore
 from holon_actors.stored.states.baseline import Baseline
 from holon_actors.stored.states.class_codecs import make_codec
 from holon_actors.stored.states.codec import StateCodec
@@ -55,12 +55,36 @@ from holon_actors.stored.writes.loading import Loader
 if TYPE_CHECKING:
     from holon_actors.actors.kernel.cells.behaviours import Handler
     from holon_actors.actors.keyed.host import Host
+    from holon_actors.actors.system import ActorSystem
     from holon_actors.stored.for_engines.driven_hosts import DrivenHosts
     from holon_actors.stored.for_engines.surroundings import Surroundings
     from holon_actors.stored.hosting.state_pages import StatePages
     from holon_actors.stored.joint.desk import Desk
     from holon_actors.stored.live.feeds import Feeds
     from holon_actors.stored.turns.instance import Instance
+
+
+class _StoreWithDesk(SharedStore):
+    """A store that owns the *desk*, which takes the transactions of all names on that store.
+
+    A transaction may have keys of several names, and the host of one name may close alone.
+    """
+
+    desk: Desk | None = None  # Most hosts never get a transaction.
+
+    def open_desk(self, system: ActorSystem, has_lease: Callable[[], bool]) -> Desk:
+        """Return what takes the transactions of all names."""
+        from holon_actors.stored.joint.desk import Desk  # noqa: PLC0415
+
+        if self.desk is None:
+            self.desk = Desk(system, self, has_lease)
+        return self.desk
+
+    def close(self) -> None:
+        """Send the waiting transactions back to their callers, and close the store."""
+        if self.desk is not None:
+            self.desk.close()
+        super().close()
 
 
 class NameHost:
@@ -117,7 +141,7 @@ class NameHost:
         self.test_clock = hosted.clock if hosted.is_in_test else None
         self._start()
 
-    def _open_store(self) -> HostedStore:
+    def _open_store(self) -> _StoreWithDesk:
         """Return the store of another name on this host if that is the same, or else a new one."""
         system = self._host.system
         address = self._host.hosting.store if self._test_hosts is None else self._test_hosts.store
@@ -126,7 +150,7 @@ class NameHost:
                 return other.store
         is_private = address == ":memory:" or self._test_hosts is not None
         is_private |= self._surroundings is not None and self._surroundings.has_private_store
-        return HostedStore(address, system, is_private=is_private)
+        return _StoreWithDesk(address, system, is_private=is_private)
 
     def _describe(self, codec: StateCodec) -> HostedName:
         system = self._host.system

@@ -31,8 +31,8 @@ from holon_actors.persistence.rows import (
     UsedId,
     entity_layouts,
     keys,
-    unpack,
 )
+from holon_actors.persistence.rows.entity_layouts import DeletedHistory
 from holon_actors.storage.store import Range, Row, Snapshot
 from holon_actors.stored.actor import StoredActor
 from holon_actors.stored.history.history_pages import read_page
@@ -467,7 +467,7 @@ async def _count_unerased(connection: StoreConnection, name: Name) -> tuple[int,
     histories, tables = (await _read(connection, marks)).rows
     if not (histories or tables):
         return 0, 0
-    last_deleted = unpack(histories[0].value)[2] if histories else 0
+    last_deleted = DeletedHistory.of(histories[0].value).last_event if histories else 0
     events = Range(name.history, name.history + keys.number(last_deleted + 1))
     entries = [keys.under(row.key.removeprefix(dropped)) for row in tables]
     event_count, *entry_counts = (await _read(connection, [], [events, *entries])).counts
@@ -665,5 +665,5 @@ async def _check_type(connection: StoreConnection, kind: StateCodec) -> StateRep
 async def _find_invalid_recipients(connection: StoreConnection, entity_type: str) -> set[str]:
     """Return the invalid keys for which messages wait. Such a key may have no head."""
     markers = _rows_under(connection, entity_layouts.inbox_markers(entity_type))
-    recipients = {unpack(row.value)[0] async for row in markers}
+    recipients = {entity_layouts.read_woken_key(row.value) async for row in markers}
     return {key for key in recipients if not is_valid_key(key)}

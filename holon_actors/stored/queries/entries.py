@@ -59,7 +59,7 @@ async def find_entries(
             snapshot = await connection.read([keys.under(prefix, row_count)._replace(start=start)])
         (rows,) = snapshot.rows
         for row in rows:
-            number, stored_key, _, stored_value = unpack(row.value)[:4]
+            number, stored_key, _, stored_value, *_ = unpack(row.value)
             key = _load(stored_key)
             if _contains(key, text):
                 if len(entries) == limit:

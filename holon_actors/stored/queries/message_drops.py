@@ -33,6 +33,7 @@ from holon_actors.persistence.rows import (
     keys,
 )
 from holon_actors.storage.store import ABSENT, Write
+from holon_actors.stored.core import work_failures, work_queue
 from holon_actors.stored.core.rows import KeyRows
 from holon_actors.util.wire_names import wire_named
 
@@ -139,6 +140,7 @@ async def _try_drop(
     key_rows = KeyRows(
         head, row_version, stored_reminders, connection.new_row_version, connection.now
     )
+    work_queue.resume(key_rows)
     try:
         waiting = _find(
             key_rows,
@@ -155,7 +157,7 @@ async def _try_drop(
         return None
     dead_letters = [_drop(key_rows, target, connection.ordered(snapshot.now)) for target in waiting]
     # The marker makes the key's host check its inbox, and so notice the drop.
-    key_rows.put_inbox_marker()
+    work_queue.put_inbox_marker(key_rows)
     write = key_rows.write()
     write = write._replace(stamp=entity_layouts.make_command_version(write.expected, write.stamp))
     # A write also returns False if its response was lost, and a host has written since.
@@ -220,7 +222,7 @@ def _find(key_rows: KeyRows, selection: _Selection, rows: dict[bytes, bytes]) ->
 def _drop(key_rows: KeyRows, waiting: _Waiting, now: float) -> bytes:
     """Replace a message or a reminder by its dead letter, and return the key of that."""
     failure = key_rows.head.failure  # `consume` clears this.
-    key_rows.consume(waiting.key, waiting.reminder, now)
+    work_queue.consume(key_rows, waiting.key, waiting.reminder, now)
     attempts = 0
     reason = "dropped with `holon entities drop`"
     failed = None if failure is None else FailedWork.of(failure)
@@ -229,8 +231,8 @@ def _drop(key_rows: KeyRows, waiting: _Waiting, now: float) -> bytes:
         reason = f"{reason}, after {failed.error}"
     error = dump_error(Rejected(reason))
     kind = _kind_of(waiting)
-    return key_rows.add_dead_letter(
-        DeadLetter(*key_rows.name, kind, waiting.content, error, attempts, now)
+    return work_failures.add_dead_letter(
+        key_rows, DeadLetter(*key_rows.name, kind, waiting.content, error, attempts, now)
     )
 
 

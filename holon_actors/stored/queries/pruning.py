@@ -8,8 +8,8 @@ import asyncio
 from collections.abc import Sequence
 
 from holon_actors.persistence.connection import StoreConnection
-from holon_actors.persistence.rows import EntityHead, Name, entity_layouts, keys, unpack
-from holon_actors.persistence.rows.entity_layouts import read_delete_mark
+from holon_actors.persistence.rows import EntityHead, Name, entity_layouts, keys
+from holon_actors.persistence.rows.entity_layouts import DeletedKey, read_delete_mark
 from holon_actors.storage.store import Row, Write
 
 _AGE_MIN_S = 3_600.0
@@ -24,14 +24,16 @@ async def prune_deleted_keys(connection: StoreConnection, entity_type: str) -> i
     pruned_count = 0
     async for index_rows in connection.scan_by_size(deleted_keys, has_time_limit=True):
         deleted_before = connection.now() - _AGE_MIN_S
-        old_rows = [row for row in index_rows if unpack(row.value)[1] <= deleted_before]
+        old_rows = [
+            row for row in index_rows if DeletedKey.of(row.value).deleted_at <= deleted_before
+        ]
         async with connection.time_limit():
             pruned_count += await _prune(connection, entity_type, old_rows)
     return pruned_count
 
 
 async def _prune(connection: StoreConnection, entity_type: str, index_rows: Sequence[Row]) -> int:
-    names = [Name(entity_type, unpack(row.value)[0]) for row in index_rows]
+    names = [Name(entity_type, DeletedKey.of(row.value).key) for row in index_rows]
     heads = await connection.get([name.head for name in names])
     reporting_names = await _find_keys_with_later_jobs(connection, names, heads)
     removals = []

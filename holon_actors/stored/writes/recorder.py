@@ -20,12 +20,12 @@ from holon_actors.stored.core.rows import KeyRows
 from holon_actors.stored.core.tables import CHANGED_ENTRIES_MAX, KeyTables, Table
 from holon_actors.stored.core.writes import StoredState
 from holon_actors.stored.states.codec import STATE_BYTES_MAX, Loaded
-from holon_actors.stored.states.state_dicts import StateDicts
 from holon_actors.stored.states.stored_fields import select_links
-from holon_actors.stored.states.watches import Watch
 from holon_actors.util.values.item_copies import snapshot
 
 if TYPE_CHECKING:
+    from holon_actors.stored.states.state_dicts import StateDicts
+    from holon_actors.stored.states.watches import Watch
     from holon_actors.stored.writes.key_state import StoredKey
 
 _READ_CREDIT = 2
@@ -111,6 +111,9 @@ class Recorder:
         self._actor: Any = None
         self.dicts: StateDicts | None = None
         if tables is not None:
+            # Imported here, for a fast start.
+            from holon_actors.stored.states.state_dicts import StateDicts  # noqa: PLC0415
+
             new_id = hosted.connection.new_row_version
             self.dicts = StateDicts(key.name, codec.entry_codecs, tables, new_id)
         if stored.version:
@@ -221,6 +224,8 @@ class Recorder:
         return data
 
     def _make_watch(self, state: Any) -> Watch:
+        from holon_actors.stored.states.watches import Watch  # noqa: PLC0415  # for a fast start
+
         watch = Watch(state)
         if watch.is_blind:
             self._credit = _BLIND_CREDIT

@@ -17,6 +17,7 @@ from holon_actors.persistence.rows import (
     Work,
 )
 from holon_actors.storage.store import ABSENT
+from holon_actors.stored.core import work_failures, work_queue
 from holon_actors.stored.core.ask_turns import AskTurn, MessageCodec
 from holon_actors.stored.core.ids import KeyIds
 from holon_actors.stored.core.rows import KeyRows
@@ -138,7 +139,7 @@ def test_a_stashed_message_stays_stored(key):
     turn.note_stash()
     assert run_to_end(turn) == Ending()
     assert turn.waits_in_stash
-    assert key.rows.is_current(work)
+    assert work_queue.is_current(key.rows, work)
 
 
 def test_a_message_is_a_dead_letter_after_five_failures(key):
@@ -164,7 +165,7 @@ def test_a_message_whose_handler_has_saved_never_runs_again(key):
 def test_the_refusal_of_a_table_counts_as_a_failed_attempt(key):
     work = key.deliver()
     assert key.attempt(work, refusal=ValueError("taken")).admit(None).outcome == "failed"
-    assert key.rows.count_failures(work.key) == 1
+    assert work_failures.count_failures(key.rows, work.key) == 1
 
 
 @pytest.mark.parametrize(("age_s", "outcome"), [(3_000, "failed"), (4_000, "dead-letter")])
@@ -179,5 +180,5 @@ def test_a_message_whose_id_an_ask_has_used_does_not_run(key, asked, letter_coun
     work = key.deliver(send_id=[*SendId("1", b"pay", None, None)])
     run_to_end(key.ask(asked), "done")
     assert key.attempt(work).admit(key.ids.take_use(ID_KEY)).needs_write
-    assert not key.rows.is_current(work)
+    assert not work_queue.is_current(key.rows, work)
     assert key.count_dead_letters() == letter_count

@@ -14,6 +14,7 @@ from holon_actors import ConfigError, DurableEngine, Schedule, StoredActor, flow
 from holon_actors.durable.admin import drop_messages
 from holon_actors.persistence.rows import EntityHead, Name, entity_layouts
 from holon_actors.persistence.rows.entity_layouts import PARKED_S
+from holon_actors.stored.core import work_queue
 from holon_actors.stored.core.rows import KeyRows
 from holon_actors.stored.new_effects import make_cron_reminder
 from holon_actors.testing import Constant, StoreProfile, TestEngine
@@ -157,7 +158,9 @@ async def test_the_row_of_its_time_ends_with_it(bank, end):
 
 def load_key(reminder):
     head = EntityHead(*ADA, wake_at=reminder.due)
-    return KeyRows(head, 1, [reminder], count(2).__next__, lambda: 7_000.0)
+    rows = KeyRows(head, 1, [reminder], count(2).__next__, lambda: 7_000.0)
+    work_queue.resume(rows)
+    return rows
 
 
 def test_a_load_gives_a_parked_reminder_the_time_behind_its_last_run():
@@ -171,6 +174,6 @@ def test_a_host_without_the_time_zone_parks_the_reminder_for_another_host():
     new = make_cron_reminder("meeting", 1, "0 * * * *", "Asia/Tokyo")
     reminder = new.start("x", 0, None, bytes(16))
     rows = load_key(replace(reminder, seed=reminder.seed.replace(b"Tokyo", b"Other")))
-    rows.end_work(rows.find_due())
+    work_queue.end_work(rows, work_queue.find_due(rows))
     assert rows.reminders["x"].is_parked
     assert ADA.cron_time(reminder) in dict(rows.write().puts)

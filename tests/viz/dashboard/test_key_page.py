@@ -3,8 +3,7 @@
 import asyncio
 
 from holon_actors import ActorSystem, transact
-from holon_actors.stored.core import batches
-from holon_actors.stored.core import rows as key_rows
+from holon_actors.stored.core import batches, work_failures
 from tests.viz.dashboard.halls import JAMMED, Theatre, open_theatre
 from tests.viz.dashboard.test_alerts_of_stores import BROKEN, Mailer
 from tests.viz.dashboard.test_keys_page import check_page
@@ -41,7 +40,7 @@ async def test_the_store_alone_has_all_of_a_key_and_finds_any_entry(store_url):
 
 
 async def test_the_alert_of_a_failing_message_leads_to_it_and_its_sender(store_url, monkeypatch):
-    monkeypatch.setattr(key_rows, "RETRY_DELAYS_S", (1.0,) * 100)
+    monkeypatch.setattr(work_failures, "RETRY_DELAYS_S", (1.0,) * 100)
     async with ActorSystem("host", heartbeat=1, slow_handler=600) as host:
         await open_theatre(host, store_url, 1)
         async with watching(host, store=store_url) as operator:

@@ -26,7 +26,7 @@ from holon_actors.distributed import Coordinator, Worker
 from holon_actors.durable import DurableEngine
 from holon_actors.flows.combinators.keep_going import keep_going
 from holon_actors.runtime.errors import ExecutionTimeout
-from holon_actors.stored.core import rows as key_rows
+from holon_actors.stored.core import work_failures
 from holon_actors.util.withheld_errors import FREE_OF_VALUES, WITHHELD_CLASSES
 from holon_actors.viz import Dashboard
 from holon_actors.viz.dashboard.visitors import HIDDEN, hide_values
@@ -155,7 +155,7 @@ def check(text, how):
 async def test_a_visitor_reads_only_the_own_errors_of_a_stored_actor(
     shop, tmp_path, monkeypatch, how, delays_s
 ):
-    monkeypatch.setattr(key_rows, "RETRY_DELAYS_S", delays_s)
+    monkeypatch.setattr(work_failures, "RETRY_DELAYS_S", delays_s)
     store = tmp_path / "books.db"
     shop.cluster.host(Library, store=store)
     await shop.cluster.ref(Library, "desk").ask(Library.open(), 60)
