@@ -154,20 +154,20 @@ class Effects:
         self.size = mark.size
 
     def send(self, to: Name, message: object, version: int, trace: list[str] | None = None) -> None:
-        """See `StoredActor.send`."""
+        """Add a message for a key."""
         data = values.dump_command(message)
         self._count(len(data))
         seed = b"" if self.seeds is None else self.seeds.derive_next("send", *to)
         self.messages.append(NewMessage(to, data, version, trace, seed))
 
     def emit(self, event: object) -> None:
-        """See `StoredActor.emit`."""
+        """Add an event for the key's history."""
         data = values.dump_for_callers(event, any_class=True)
         self._count(len(data))
         self.events.append(data)
 
     def insert(self, row: NewRow) -> None:
-        """See `StoredActor.insert`."""
+        """Add a row for one of the user's tables."""
         self._count(row.size)
         self.rows.append(row)
 
@@ -187,7 +187,7 @@ class Effects:
         *,
         notify: bool,
     ) -> str:
-        """See `StoredActor.submit`. `then` is None, or a message with a blank update."""
+        """Add a job, and return its id. `then` is None, or a message with a blank update."""
         # Imported here, as most stored actors submit no job.
         from holon_actors.persistence.rows import JobSpan  # noqa: PLC0415
         from holon_actors.persistence.submits import new_jobs  # noqa: PLC0415
@@ -222,12 +222,12 @@ class Effects:
         return job_id
 
     def cancel_job(self, job_id: str) -> None:
-        """See `StoredActor.cancel_job`."""
+        """Add the cancel of a job."""
         self._count(0)
         self.calls.append(NewCall("cancel", job_id))
 
     def send_event(self, job_id: str, name: str, value: object) -> None:
-        """See `StoredActor.send_event`."""
+        """Add an event for a job."""
         data = values.dump_command(value, any_class=True)
         self._count(len(data))
         self.calls.append(NewCall("event", job_id, event_name=name, data=data))

@@ -55,6 +55,7 @@ class Enlisted:
     request: Enlist
     reply: Any
     asked: KeyName  # The caller has sent it to the host of this key.
+    asked_name: str  # The name of that key's class, under which the transaction is counted.
     since: float  # When its first attempt has begun, by the store's clock.
     late_at: float  # It does not begin after this time, by the host's clock.
     size_max: int  # Its batch may have so many transactions.
@@ -114,10 +115,11 @@ class Lines:
         size_max = 1 if request.is_patient else request.size_max
         if not self._arrivals:
             self._on_change()
+        asked_name, _ = asked
         self._arrivals.append(
-            Enlisted(request, reply, asked, since, late_at, size_max, lines, lines[0])
+            Enlisted(request, reply, asked, asked_name, since, late_at, size_max, lines, lines[0])
         )
-        self.counts[asked[0]] += 1
+        self.counts[asked_name] += 1
 
     def queue_arrivals(self) -> tuple[list[Enlisted], list[Enlisted]]:
         """Put each new transaction into the line of its busiest key.
@@ -163,7 +165,7 @@ class Lines:
 
     def remove(self, transaction: Enlisted) -> None:
         """Forget a transaction that is in no line's queue."""
-        self.counts[transaction.asked[0]] -= 1
+        self.counts[transaction.asked_name] -= 1
         transaction.is_waiting = False
         for line in transaction.lines:
             line.interest -= 1

@@ -103,7 +103,7 @@ class WorkTurn:
     # --- before the handler ---
 
     def admit(self, used: UsedId | None) -> Ending | None:
-        """See `TurnKind`."""
+        """Return None if the handler is to run. `used` is an earlier use of the message's id."""
         rows = self._rows
         work = self.work
         if used is not None and used.has_taken_effect:
@@ -166,7 +166,7 @@ class WorkTurn:
         self.has_saved_changes = True
 
     def add_rows(self, *, has_changes: bool) -> None:
-        """See `StrictTurn`."""
+        """Add the turn's rows to a checkpoint, which `has_changes` of the state or effects."""
         rows = self._rows
         work = self.work
         if self._is_finished:

@@ -1,8 +1,7 @@
 """Builds all that one name has on a host, and passes the host's requests on to those parts.
 
 A *name* is that of a stored class. The constructor of `NameHost` shows each part, and what it gets.
-No part gets the `NameHost` itself. The host of keyed actors knows it as `KeyStates`, which has the
-docstrings of its methods.
+No part gets the `NameHost` itself. The host of keyed actors knows it as `KeyStates`.
 
 Transactions, followers, listings and SQL tables are imported at their first use, for a fast start.
 """
@@ -88,7 +87,7 @@ class _StoreWithDesk(SharedStore):
 
 
 class NameHost:
-    """One name on one host. See `KeyStates`. The constructor raises `ConfigError`."""
+    """One name on one host. The constructor raises `ConfigError`."""
 
     def __init__(self, cls: type[StoredActor[Any]], host: Host) -> None:
         _require_store(cls, host)
@@ -206,7 +205,11 @@ class NameHost:
     # --- keys ---
 
     def load(self, key: str, registration: int, on_change: Callable[[], None]) -> StoredKey:
-        """See `KeyStates`."""
+        """Begin to load a state, which is written only while the store has that `registration`.
+
+        `on_change` is called when it is ready, when it has an error, and when it has been saved
+        after the end of its actor.
+        """
         if registration != self._registration:
             self._registration = registration
             self._permit = name_permit(registration)  # All keys share these bytes.
@@ -221,7 +224,7 @@ class NameHost:
         await self.tables.wait_for_entry(self._registration)
 
     def list_states(self, request: ListStates, reply: Any) -> None:
-        """See `KeyStates`."""
+        """Answer the reader of a list from the store."""
         if self._pages is None:
             from holon_actors.stored.hosting.state_pages import StatePages  # noqa: PLC0415
 
@@ -231,7 +234,7 @@ class NameHost:
     # --- followers ---
 
     def take_poll(self, key: str, request: PollFeed, reply: Any) -> None:
-        """See `KeyStates`."""
+        """Answer the followers of a key in one process, now or later."""
         if self.feeds is None:
             from holon_actors.stored.live.feeds import Feeds  # noqa: PLC0415
 
@@ -247,7 +250,7 @@ class NameHost:
         return self.feeds.run_snapshot(instance, handler, request, reply)
 
     def follow_shards(self) -> None:
-        """See `KeyStates`."""
+        """Note that the host may have gained or given up some shards."""
         before = self._accepted_shards
         self._accepted_shards = self._host.ownership.accepting
         if self._accepted_shards & ~before:
@@ -265,7 +268,7 @@ class NameHost:
         return self.store.open_desk(self.hosted.system, self._host.has_lease)
 
     def take_transaction(self, key: str, request: Transact | RunShare, reply: Any) -> None:
-        """See `KeyStates`."""
+        """Lead a transaction, take a round of another host's batch, or have a key probed."""
         asked = (self._host.hosting.name, key)
         if isinstance(request, Enlist):
             self._desk.enlist(asked, request, reply)
@@ -275,7 +278,7 @@ class NameHost:
             self._host.pass_to_actor(Pending(key, request, None, reply, None))
 
     def take_notice(self, key: str, notice: TransactionNews | PrepareKeys | LeaveFeed) -> None:
-        """See `KeyStates`."""
+        """Take what the leader of a batch tells this host."""
         if isinstance(notice, LeaveFeed):
             if self.feeds is not None:
                 self.feeds.take_leave(key, notice)
@@ -288,7 +291,7 @@ class NameHost:
             prepare_own_keys(self._host, notice.ids_by_key)
 
     def count_transactions(self) -> LedTransactions:
-        """See `KeyStates`."""
+        """Return what this host has done as a leader, for the callers that have asked this name."""
         desk = self.store.desk
         if desk is None:
             return LedTransactions()
@@ -301,28 +304,28 @@ class NameHost:
 
     @property
     def store_id(self) -> bytes:
-        """See `KeyStates`."""
+        """What tells the store from others. It is empty until the store has been reached."""
         return self.store.id
 
     @property
     def store_problem(self) -> str | None:
-        """See `KeyStates`."""
+        """Why the store is unavailable, or None. The text names no address."""
         return self.connection.why_unavailable
 
     @property
     def is_checking_table(self) -> bool:
-        """See `KeyStates`."""
+        """True until the host knows whether it can keep the SQL table that the name may have."""
         return self.tables.is_checking
 
     @property
     def table_refusal(self) -> str | None:
-        """See `KeyStates`."""
+        """Why it cannot, and so takes no keys, or None."""
         keeper = self.tables.keeper
         return None if keeper is None else keeper.refusal
 
     @property
     def table_fill(self) -> TableFill | None:
-        """See `KeyStates`."""
+        """What is still to be filled, or None."""
         keeper = self.tables.keeper
         return None if keeper is None else keeper.fill_report
 
@@ -330,19 +333,19 @@ class NameHost:
 
     @property
     def has_backlog(self) -> bool:
-        """See `KeyStates`."""
+        """True if a host that leaves has to call `save_backlog` before it stops its actors."""
         return self.services.interval.has_backlog
 
     async def save_backlog(self, get_end: Callable[[], float]) -> None:
-        """See `KeyStates`."""
+        """Save the changes that wait for `save_every`, until the time of `get_end` at most."""
         await self.services.interval.save_backlog(get_end)
 
     def allow_work(self, *, is_allowed: bool) -> None:
-        """See `KeyStates`."""
+        """Let the keys take stored messages and reminders, or leave those to a later host."""
         self.services.allow_work(is_allowed=is_allowed)
 
     def close(self) -> None:
-        """See `KeyStates`."""
+        """End all background work."""
         for task in list(self._tasks):
             task.cancel()
         self.services.interval.close()

@@ -82,19 +82,20 @@ class Batch:
                 desk.lines.leave_batch(transaction)  # A key without a host holds up no other.
                 desk.start_task(self._wait_for_host(transaction, line.name))
                 return
-            other_positions.setdefault(host, (ref, []))[1].append(position)
+            _, positions = other_positions.setdefault(host, (ref, []))
+            positions.append(position)
         if not own_positions:
             desk.turn_away(transaction, Outcome.OBSTACLE, "its keys have moved")
             return
         number = len(self._members)
         request = transaction.request
         parts = request.parts
-        own_parts = [parts[at] for at in own_positions] if other_positions else parts
+        own_parts = [parts[position] for position in own_positions] if other_positions else parts
         member = _Member(transaction, [Entry(number, request, own_parts)], [own_positions])
         for host, (ref, positions) in other_positions.items():
             if host not in self._peers:
                 self._peers[host] = Peer(ref, desk.draw_number())
-            entry = Entry(number, request, [parts[at] for at in positions])
+            entry = Entry(number, request, [parts[position] for position in positions])
             self._peers[host].entries[number] = entry
             member.entries.append(entry)
             member.positions.append(positions)
@@ -308,4 +309,5 @@ class Batch:
 
 
 def _find_part(transaction: Enlisted, name: Sequence[Any]) -> int:
-    return [line.name for line in transaction.lines].index((name[0], name[1]))
+    """Return the position of a key in a transaction. Another host sends `name` as a list."""
+    return [line.name for line in transaction.lines].index(tuple(name))

@@ -2,6 +2,9 @@
 
 Such a row keeps a late copy of the key's first write from reviving it. So only old ones are
 removed. A host that still has the key loaded notices that at its next write, and repeats the write.
+
+A key's own row is its *head*, and an *index row* lists each deleted key. A *delete mark* has the
+time of a `delete`, which silences the updates of the key's earlier jobs.
 """
 
 import asyncio
@@ -58,21 +61,23 @@ async def _find_keys_with_later_jobs(
     """Return the keys with jobs that no delete mark covers. Their next `delete` needs their row,
     which has the time of their last submit.
     """
-    sent_times = {
-        name: sent_at
-        for name, head in zip(names, heads, strict=True)
-        if head is not None and (sent_at := EntityHead.of(head.value).sent_at)
-    }
+    sent_times = {}
+    for name, head in zip(names, heads, strict=True):
+        sent_at = 0.0 if head is None else EntityHead.of(head.value).sent_at
+        if sent_at:
+            sent_times[name] = sent_at
     if not sent_times:
         return set()
-    marks = [keys.only(name.delete_mark) for name in sent_times]
+    mark_ranges = [keys.only(name.delete_mark) for name in sent_times]
     job_lists = [keys.under(keys.lists_of_tag(name.job_tag), 1) for name in sent_times]
-    snapshot = await connection.read(marks, job_lists)
-    return {
-        name
-        for name, rows, has_jobs in zip(sent_times, snapshot.rows, snapshot.counts, strict=True)
-        if has_jobs and (not rows or read_delete_mark(rows[0].value) < sent_times[name])
-    }
+    snapshot = await connection.read(mark_ranges, job_lists)
+    uncovered = set()
+    for name, marks, has_jobs in zip(sent_times, snapshot.rows, snapshot.counts, strict=True):
+        if not has_jobs:
+            continue
+        if not marks or read_delete_mark(marks[0].value) < sent_times[name]:
+            uncovered.add(name)
+    return uncovered
 
 
 def _is_unused(row: Row) -> bool:

@@ -41,7 +41,7 @@ class _Simulation:
         self.note_failure = loop.holon_on_entity_failure
 
     def note_return(self, instance: Instance, message: object) -> None:
-        """See `Observer`."""
+        """Note that a handler has returned. Its checkpoint follows."""
 
 
 def find_simulation(loop: asyncio.AbstractEventLoop, surroundings: object) -> Observer | None:
