@@ -16,10 +16,7 @@ class RunningJob(Protocol):
 
     head: Head
     journal: Journal
-
-    @property
-    def is_closing(self) -> bool:
-        """True once the job's code will not run again in this engine."""
+    is_closing: bool  # True once the job's code will not run again in this engine.
 
     def wake(self) -> None:
         """Have the job decide what comes next."""

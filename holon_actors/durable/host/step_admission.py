@@ -103,6 +103,8 @@ class Admission:
         self._job = job
         self._services = services
         self._timeouts = timeouts
+        # The step was in flight during so many crashes. It then waits, and gets a further limit.
+        self._crashes = 0 if call.record is None else call.record.crashes
         self._own_permits: list[Permit] = []
 
     def adopt(self, free_slot: Release, permit: Permit | None) -> None:
@@ -160,7 +162,7 @@ class Admission:
 
     async def _wait_after_crashes(self) -> None:
         now = self._services.connection.local_time()
-        delay_s = self._services.steps.limits.crashed.delay_s(self._count_crashes(), now)
+        delay_s = self._services.steps.limits.crashed.delay_s(self._crashes, now)
         if delay_s:
             await asyncio.sleep(delay_s)
 
@@ -260,21 +262,16 @@ class Admission:
         required = self._call.step.flow.meta.requires
         return frozenset(required) - self._services.registry.labels if required else ()
 
-    def _count_crashes(self) -> int:
-        record = self._call.record
-        return 0 if record is None else record.crashes
-
     def _list_own_limits(self) -> list[Limit]:
         """Return the step's own limits, in the order in which it passes them."""
         step = self._call.step
         slots = self._services.steps
-        crashes = self._count_crashes()
-        if not step.limits and not crashes:  # This saves most steps the rest.
+        if not step.limits and not self._crashes:  # This saves most steps the rest.
             return [PROCESSES] if slots.is_in_process(step) else []
         limits = [limit for limit in step.limits if limit.rate is None]
         if not limits and slots.is_in_process(step):
             limits.append(PROCESSES)
-        crashed = slots.limits.crashed.limit_after(crashes)
+        crashed = slots.limits.crashed.limit_after(self._crashes)
         if crashed is not None:
             limits.append(crashed)
         # Rates come last, as the step has to start soon after it has passed them.

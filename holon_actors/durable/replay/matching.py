@@ -508,7 +508,7 @@ class Replay:
     def decide(self) -> Decision:
         """Return what happens next, when all tasks of the job wait."""
         while True:
-            in_order = self._next_in_order()
+            in_order = self._next_in_order() if self._order else None
             if in_order is not None:
                 return in_order
             inline_call = self._take_inline_call() if self._new_open_steps else None
@@ -520,9 +520,10 @@ class Replay:
             if self._unmatched:
                 self._match_other_scopes()
                 continue
-            inserted = self._first_deliverable(self._inserted_order)
-            if inserted is not None:
-                return inserted
+            if self._inserted_order:
+                inserted = self._first_deliverable(self._inserted_order)
+                if inserted is not None:
+                    return inserted
             if self.is_complete:
                 self._is_forced = False
                 self._deliverable_order.clear()
