@@ -9,7 +9,13 @@ circle:
 3. The step's own limits.
 4. A slot of the engine.
 
-To *release* a job is to give it back to the store, from where any engine can take it.
+A job decides after each wake whether it keeps waiting in memory, and how many slots it reports to
+its engine. So whatever changes `awaited_limit` to a limit, or waits for a slot, wakes the job.
+
+To *release* a job is to give it back to the store, from where any engine can take it. That also
+cancels the task that is in `enter`. A job is *starting* until its first step runs, and must not
+overtake an earlier job of its flow, key and priority until then. A *global* limit is shared by all
+engines of the store.
 """
 
 import asyncio
@@ -132,12 +138,14 @@ class Admission:
         Raises `Interrupted` after it has paused or released the job, and the errors of a pacer.
         """
         self._check_labels()
+        # An earlier job may still be loading, and has to reach its first limit before this one.
         await self._services.wait_list_jobs.order.arrive(self._job.head)
         await self._wait_after_crashes()
         await self._take_shared_permits()
         await self._take_own_permits()
         permits = [*self._call.position.permits, *self._own_permits]
         await self._take_engine_slot(permits)
+        # Another engine may have taken a global slot meanwhile, if this one has had no lease.
         is_confirmed = await self._services.steps.limits.confirm(permits)
         if not is_confirmed or self._is_suspended():
             # The job is released, so that it takes all its slots again, in their order.
@@ -170,6 +178,7 @@ class Admission:
         call = self._call
         for passed, permit in enumerate(call.position.permits):
             self._job.add_permit(permit)
+            # The wait for this limit counts only for the timeouts around the limit.
             self._timeouts.start_around(call, passed)
             await self._hold(permit)
         # The wait for the step's own limits counts for each timeout around the step.
@@ -177,6 +186,7 @@ class Admission:
             self._timeouts.start_around(call)
 
     async def _take_own_permits(self) -> None:
+        # A step would wait for itself if it took a limit again that a composition holds for it.
         held = {permit.limit.key for permit in self._call.position.permits}
         limits = [limit for limit in self._list_own_limits() if limit.key not in held]
         self._own_permits = [Permit(limit) for limit in limits]
@@ -253,7 +263,8 @@ class Admission:
     # --- what the step needs ---
 
     def _is_suspended(self) -> bool:
-        # A suspension lets an open step finish, which needs its inner steps.
+        """Return whether an operator has suspended the flow, so that its jobs must not start."""
+        # A step that makes recorded calls of its own may finish, and needs these inner steps.
         is_inner = self._call.position.open_step is not None
         return not is_inner and self._services.capacity.suspended.holds_back(self._job.head)
 
@@ -270,7 +281,7 @@ class Admission:
             return [PROCESSES] if slots.is_in_process(step) else []
         limits = [limit for limit in step.limits if limit.rate is None]
         if not limits and slots.is_in_process(step):
-            limits.append(PROCESSES)
+            limits.append(PROCESSES)  # A process for each slot of the engine would be too many.
         crashed = slots.limits.crashed.limit_after(self._crashes)
         if crashed is not None:
             limits.append(crashed)

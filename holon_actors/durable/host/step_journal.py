@@ -5,6 +5,9 @@ them. An *outcome* is a result or an error. An attempt without one is *interrupt
 
 An *open step* makes calls of its own, which are recorded too. An engine *drains* while it shuts
 down. To *release* a job is to give it back to the store, from where any engine can take it.
+
+A step with `transaction=` may return `Committed`, which has its serialized result. It raises
+`RolledBack` if it has had no effect, and has to run again.
 """
 
 import asyncio
@@ -102,7 +105,7 @@ class StepJournal:
             data = result.data if type(result) is Committed else values.dump(result)
             journal.succeed(record, data)
         except CodecError as error:
-            record.is_stopping = False
+            record.is_stopping = False  # If the step was cancelled, nothing waits for it any more.
             if open_step is not None:
                 # The open step gets the result from memory, and a replay repeats the call.
                 journal.discard(record)
@@ -161,6 +164,7 @@ class StepJournal:
             crash = error
             error = OutcomeUnknown(step.name)
             error.__cause__ = crash
+        # A step with `idempotent=False` that may have run is not repeated by a replay.
         record.may_have_run = isinstance(error, OutcomeUnknown)
         journal.fail(record, error)
 
