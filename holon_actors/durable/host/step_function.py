@@ -6,6 +6,10 @@ waiting for its thread.
 
 A call is *withdrawn* when the job's code stops waiting for it, and has *lost* if a timeout or a
 race is the reason.
+
+The `Engine` returns an `Execution`, which is a future. If that is cancelled it is done at once,
+although its threads or its process may go on. `execution.host.input_users` has a future for each
+stage that still runs.
 """
 
 import asyncio
@@ -80,19 +84,20 @@ class StepFunction:
         assert call.record is not None
         if call.record.attempts > 1:
             job.head.retries += 1
+        # This number also counts the earlier attempts of a `retry` around the step.
         attempt = job.journal.replay.attempt_of(call)
         info = current_step.get()
         if attempt > 1 and info is not None:
             current_step.set(info._replace(attempt=attempt))
         self._output = StepOutput(job.journal.output, call, attempt)
-        current_sink.set(self._output)
+        current_sink.set(self._output)  # This gets the output that the function emits.
         steps = self._services.steps
         if steps.stand_in is None:
             submitter = submitter_of(steps.engine)
             self._execution = submitter.submit_valid(
                 call.step.flow, call.value, call.step.isolation
             )
-        else:
+        else:  # A `TestEngine` may replace the function, or make it fail.
             self._execution = steps.stand_in.submit(steps.engine, job.head, call)
 
     async def wait_for_result(self) -> Any:
@@ -109,8 +114,15 @@ class StepFunction:
         call = self._call
         if self.is_stopped and execution.isolation == "process":
             await execution.host.wait_for_process(execution)
+        # The job's cleanup must not run beside a stage, but a timeout or a race waits for none.
         if call.is_withdrawn and not call.has_lost and call.step.flow.is_async:
             await self._wait_for_stages(execution)
+        return self.read_result()
+
+    def read_result(self) -> Any:
+        """Return the result of the function, which `has_ended`, or raise its error."""
+        execution = self._execution
+        assert execution is not None
         try:
             return execution.result()
         except asyncio.CancelledError:
@@ -150,11 +162,13 @@ class StepFunction:
             return
         self.is_stopped = True
         if self._transaction is not None:
-            self._transaction.gate.close()
+            self._transaction.gate.close()  # A thread that keeps running must not commit.
         self._abandoned_stages = {*execution.host.input_users.abandoned}
+        # A function on the loop has a `stop` only while it runs in a task.
         is_in_task = execution.isolation == "loop" and execution.stop is not None
         is_in_thread = execution.isolation == "thread" and execution.started
         if is_in_task or is_in_thread:
+            # The execution is then done only when the function is, which may still have a result.
             execution._cancel_after_cleanup()
         else:
             execution.cancel()
@@ -172,7 +186,11 @@ class StepFunction:
     def run_in_transaction(
         self, call_and_wait: Callable[[], Awaitable[Any]], is_held_back: Callable[[], bool]
     ) -> Awaitable[Any]:
-        """Run `call_and_wait`, unless an earlier attempt has committed. See `Receipts.run`."""
+        """Run `call_and_wait`, unless an earlier attempt has committed in the user's database.
+
+        If the store shares that database, the result is a `Committed`, which is serialized already.
+        Raises `RolledBack` if nothing was committed, and another attempt may succeed.
+        """
         services = self._services
         record = self._call.record
         assert record is not None

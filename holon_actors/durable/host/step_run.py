@@ -11,8 +11,13 @@ These rules must hold:
 
 1. The function is called only when its start is durable. So after a crash, the record shows whether
    the step may have run. A start whose function is not called is undone.
-2. However the attempt ends, it frees its slots, and notifies its job once.
-3. An attempt that is *interrupted*, as by a shutdown, writes no outcome, and the step runs again.
+2. Each attempt ends in `_finish`, which frees its slots and notifies its job. The only exception is
+   an engine that closes, as that may cancel a task before it begins.
+3. An attempt that is *interrupted*, as by a shutdown, writes no outcome. Its job then decides
+   whether the step runs again.
+
+An attempt gets a task only if it has to wait for a slot or for its function, because a task would
+make a trivial step about 5% dearer. `tests/durable/test_budgets.py` counts the calls of a step.
 
 A step with `transaction=` commits in a database of the user's. `run_in_transaction` first looks
 whether an earlier attempt has done so, and then returns that result without calling the function.
@@ -23,8 +28,7 @@ job is to give it back to the store, from where any engine can take it.
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
-from contextlib import suppress
-from contextvars import Context
+from contextvars import Context, copy_context
 from typing import Any
 
 from holon_actors.durable.host.running_job import RunningJob
@@ -53,16 +57,18 @@ class StepRun:
         admission: Admission,
         journal: StepJournal,
         function: StepFunction,
+        spawn: Spawn,
     ) -> None:
         self.call = call
         self.function = function
         self._job = job
         self._admission = admission
         self._journal = journal
+        self._spawn = spawn
         self._is_held_back = False
-        self._task: asyncio.Task[Any] | None = None  # This is set only if it waits for slots.
-        # The wait for the start to be durable. None before this attempt has written its start.
-        self._commit: asyncio.Future[bool] | None = None
+        # What `hold_back` cancels: first the task that waits for slots, and then the future that
+        # waits for the commit of the start. The commit itself cannot be cancelled.
+        self._wait: asyncio.Future[Any] | None = None
 
     @property
     def has_started(self) -> bool:
@@ -76,62 +82,88 @@ class StepRun:
 
     # --- the course ---
 
-    def start(self, spawn: Spawn) -> None:
-        """Start the attempt's only task, which skips the stages that have been passed."""
-        if not self._journal.has_started:
-            if self._admission.enter_nowait():
-                # This saves most steps a wake of their job, whose next commit takes the start.
-                self._commit = self._journal.write_start()
-            else:
-                self._job.expect_step()
-        spawn(self._run(), self._make_context())
+    def start(self) -> None:
+        """Start the attempt. It notifies its job later, and never within this call."""
+        context = self._make_context()
+        if self._journal.has_started:  # A `SingleStepRun` has called the function.
+            self._spawn(self._run(self.function.wait_for_result), context)
+        elif self._admission.enter_nowait():
+            # The job is launching its steps, and commits afterwards. So it needs no wake.
+            self._wait = self._journal.write_start()
+            self._wait.add_done_callback(self._run_without_task, context=context)
+        else:
+            self._job.expect_step()  # The job puts its commit off until `note_step_arrived`.
+            self._spawn(self._run(self._enter_and_call), context)
 
-    async def _run(self) -> None:
+    def _run_without_task(self, _commit: object) -> None:
+        """Call the function, and finish. Only a function that does not end at once gets a task."""
         try:
-            if not self._journal.has_started:
-                await self._wait_for_slots()
-                self._commit = self._journal.write_start()
-                self._job.wake()  # Only the job commits.
-            if self._commit is not None:
-                with suppress(asyncio.CancelledError):  # `_call_function` then undoes the start.
-                    await self._commit
-            if self.call.step.has_transaction and not self._is_held_back:
-                result = await self.function.run_in_transaction(
-                    self._call_function, lambda: self._is_held_back
-                )
-            else:
-                result = await self._call_function()
-            self._journal.write_result(result)
-        except Interrupted, asyncio.CancelledError:
-            pass  # The attempt has no outcome. Its job decides whether the step runs again.
-        except BaseException as error:
+            self._call_function()
+            if not self.function.has_ended:
+                self._spawn(self._run(self.function.wait_for_result), copy_context())
+                return
+            self._journal.write_result(self.function.read_result())
+        except BaseException as error:  # noqa: BLE001  # `_finish` raises what is no outcome.
+            self._finish(error)
+        else:
+            self._finish(None)
+
+    async def _run(self, wait_for_result: Callable[[], Awaitable[Any]]) -> None:
+        """Wait for the result, and finish. This is the attempt's only task."""
+        try:
+            self._journal.write_result(await wait_for_result())
+        except BaseException as error:  # noqa: BLE001  # `_finish` raises what is no outcome.
+            self._finish(error)
+        else:
+            self._finish(None)
+
+    async def _enter_and_call(self) -> Any:
+        """Wait for the slots and for the commit of the start, and then return the step's result."""
+        # A task that is cancelled before it begins would skip `_finish`. So `hold_back` gets the
+        # task only now, and an earlier call of it is made up for here.
+        self._wait = asyncio.current_task()
+        self._job.note_step_arrived()
+        if self._is_held_back:
+            raise Interrupted
+        await self._admission.enter()
+
+        self._wait = self._journal.write_start()
+        self._job.wake()  # Only the job commits.
+        try:
+            await self._wait
+        except asyncio.CancelledError:
+            self._is_held_back = True  # `_call_function` then undoes the start.
+
+        if self.call.step.has_transaction and not self._is_held_back:
+            return await self.function.run_in_transaction(
+                self._call_and_wait, lambda: self._is_held_back
+            )
+        return await self._call_and_wait()
+
+    def _call_and_wait(self) -> Awaitable[Any]:
+        self._call_function()
+        return self.function.wait_for_result()
+
+    def _call_function(self) -> None:
+        """Call the function, or undo the start. The wait for the commit has to be over."""
+        has_other_owner = self._job.journal.is_fenced  # The store has then rejected a commit.
+        if self._is_held_back or has_other_owner:
+            self._journal.undo_start()
+            raise Interrupted
+        self.function.call()
+
+    def _finish(self, error: BaseException | None) -> None:
+        """End the attempt, which has either written its result or raised `error`."""
+        try:
+            if error is None or isinstance(error, Interrupted | asyncio.CancelledError):
+                return
             if not self._is_outcome(error):
-                raise
+                raise error
             self._journal.write_error(error, has_function_ended=self.function.has_ended)
         finally:
             self.function.close()
             self._admission.leave()
             self._job.note_step_finished(self.call)
-
-    async def _wait_for_slots(self) -> None:
-        # A task that is cancelled before it begins would skip the `finally` of `_run`. So
-        # `hold_back` gets the task only now, and an earlier call of it is made up for here.
-        self._task = asyncio.current_task()
-        self._job.note_step_arrived()  # This answers `expect_step`.
-        if self._is_held_back:
-            raise Interrupted
-        await self._admission.enter()
-
-    def _call_function(self) -> Awaitable[Any]:
-        """Call the function, now that the wait for the commit is over. Return its result's wait."""
-        if not self.function.is_called:
-            assert self._commit is not None
-            has_other_owner = self._job.journal.is_fenced
-            if self._commit.cancelled() or self._is_held_back or has_other_owner:
-                self._journal.undo_start()
-                raise Interrupted
-            self.function.call()
-        return self.function.wait_for_result()
 
     def _is_outcome(self, error: BaseException) -> bool:
         """Return whether an error belongs to the step, and not to the end of the process."""
@@ -148,6 +180,8 @@ class StepRun:
         context.run(active_probe.set, None)  # The flows that a step calls are no steps.
         info = StepInfo(head.id, call.key.text, head.key, used_retries=call.position.used_retries)
         context.run(current_step.set, info)
+        # A step fails if it tries a wait that only a job can make, such as for an event. Its caller
+        # may hide that error, as an agent does for its tools, and the job has to pause instead.
         if context.get(hides_errors):
             context.run(pause_for_wait.set, self._journal.note_rejected_wait)
         return context
@@ -159,10 +193,8 @@ class StepRun:
         if self.function.is_called or self._is_held_back:
             return
         self._is_held_back = True
-        if self._commit is not None:
-            self._commit.cancel()  # This ends only the wait. The task has to undo the start.
-        elif self._task is not None:
-            self._task.cancel()
+        if self._wait is not None:
+            self._wait.cancel()
 
     def stop(self) -> None:
         """Cancel the step, or kill its process. A thread keeps running, and keeps its slots."""

@@ -136,10 +136,10 @@ class Steps:
             admission.adopt(started.free_slot, started.permit)
             journal.adopt()
             function.adopt(started.execution, started.output)
-        step = StepRun(call, run, admission, journal, function)
+        step = StepRun(call, run, admission, journal, function, services.tasks.spawn)
         if call.position.opens is not None:
             call.position.opens.attempt = step
-        step.start(services.tasks.spawn)
+        step.start()
         self.running[call] = step
 
     # --- finishing ---

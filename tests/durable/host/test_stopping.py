@@ -7,6 +7,8 @@ import pytest
 
 from holon_actors import ConfigError, flow, flows
 from holon_actors.durable import DurableEngine, JobCancelled, JobTimeout, StoreUnavailable
+from holon_actors.durable.host.step_journal import StepJournal
+from tests.actors.kit import virtual
 from tests.durable.kit import durable, simulated
 from tests.support.waiting import until
 
@@ -170,3 +172,32 @@ async def test_jobs_wait_for_an_unreachable_store_and_nobody_takes_them_over(wor
     assert await submitted == 1
     assert await world.client.execute(job, 2, id=raised.value.id) == 2
     assert world.runs == {"first": 2, "second": 2}
+
+
+@virtual
+async def test_an_attempt_whose_task_is_cancelled_just_after_its_commit_calls_nothing(monkeypatch):
+    """`asyncio.run` cancels all tasks at its end, and would wait for a step that starts then."""
+    events = []
+
+    def cancel_after_first_commit(journal):
+        commit = write_start(journal)
+        if not events:
+            task = asyncio.current_task()
+            commit.add_done_callback(lambda _: task.cancel())
+        events.append("start")
+        return commit
+
+    write_start = StepJournal.write_start
+    monkeypatch.setattr(StepJournal, "write_start", cancel_after_first_commit)
+
+    @flow(max_concurrency=1, idempotent=False)
+    async def charge() -> None:
+        events.append("call")
+
+    @durable
+    async def job():
+        await charge()
+
+    async with DurableEngine(":memory:", [job]) as engine:
+        await engine.execute(job)
+    assert events == ["start", "start", "call"]
