@@ -107,7 +107,7 @@ BUGS = {
     "event numbers restart after a delete": (
         (KeyRows, "remove_events", restarts_numbers),
         during("erase"),
-        "the same number",
+        "the same number|is not its log",
     ),
     # The ask of an `EntityRef` counts once without an id.
     "a token is not stored": (
