@@ -25,8 +25,8 @@ _FREE_OF_VALUES = """
     JobNotFound JobTimeout KeyInUse LogCorrupted LogLost MailboxFull MemoryLimitExceeded
     MessageUnhandled MissingExtra NameTaken NewerFormat NoLeader NodeUnreachable NotInHandler
     PoisonMessage ProcessDied RequestRefused ServerDraining ServiceNotFound ServiceOverloaded
-    SnapshotCorrupted StorageClosed SyncFailed SystemNotRunning Terminated TooManyStreams
-    WorkerCrashed WrongThread
+    SnapshotCorrupted StepInterrupted StorageClosed SyncFailed SystemNotRunning Terminated
+    TooManyStreams WorkerCrashed WrongThread
 """
 # All other classes that Holon raises, and that of pydantic. A test keeps this list complete.
 _OTHER_CLASSES = """

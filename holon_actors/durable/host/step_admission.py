@@ -33,7 +33,7 @@ from holon_actors.persistence.connection import Cancellable
 from holon_actors.persistence.rows import life_cycle
 
 
-class Interrupted(BaseException):
+class StepInterrupted(BaseException):
     """The attempt ends before its function is called. It has no outcome, and runs again."""
 
 
@@ -135,7 +135,7 @@ class Admission:
     async def enter(self) -> None:
         """Wait for all that the step needs.
 
-        Raises `Interrupted` after it has paused or released the job, and the errors of a pacer.
+        Raises `StepInterrupted` after it has paused or released the job, and the errors of a pacer.
         """
         self._check_labels()
         # An earlier job may still be loading, and has to reach its first limit before this one.
@@ -150,7 +150,7 @@ class Admission:
         if not is_confirmed or self._is_suspended():
             # The job is released, so that it takes all its slots again, in their order.
             self._job.release()
-            raise Interrupted
+            raise StepInterrupted
 
     def leave(self) -> None:
         """Free the slot of the engine, and those of the step's own limits."""
@@ -166,7 +166,7 @@ class Admission:
             step = self._call.step
             detail = explain_labels(step.flow, missing, self._job.head.flow)
             self._job.pause(Pause("labels", step.name, detail))
-            raise Interrupted
+            raise StepInterrupted
 
     async def _wait_after_crashes(self) -> None:
         now = self._services.connection.local_time()
@@ -231,7 +231,7 @@ class Admission:
             if not await order.pass_limit(job.head, permit.limit, acquire):
                 job.release(permit.limit.name)
                 limits.give_back(permit)
-                raise Interrupted
+                raise StepInterrupted
         self.awaited_limit = None
 
     async def _take_engine_slot(self, permits: list[Permit]) -> None:

@@ -3,7 +3,7 @@
 A `StepRun` only puts three parts in order:
 
 - The `Admission` waits for the slots of the step's limits and of the engine, and frees them. It
-  raises `Interrupted` if the step may not run here now.
+  raises `StepInterrupted` if the step may not run here now.
 - The `StepJournal` writes the start and the outcome into the step's *record* in the store.
 - The `StepFunction` calls the user's function, waits for it, and stops it.
 
@@ -32,7 +32,7 @@ from contextvars import Context, copy_context
 from typing import Any
 
 from holon_actors.durable.host.running_job import RunningJob
-from holon_actors.durable.host.step_admission import Admission, Interrupted
+from holon_actors.durable.host.step_admission import Admission, StepInterrupted
 from holon_actors.durable.host.step_function import StepFunction
 from holon_actors.durable.host.step_journal import StepJournal
 from holon_actors.durable.replay import Limit, StepCall
@@ -124,7 +124,7 @@ class StepRun:
         self._wait = asyncio.current_task()
         self._job.note_step_arrived()
         if self._is_held_back:
-            raise Interrupted
+            raise StepInterrupted
         await self._admission.enter()
 
         self._wait = self._journal.write_start()
@@ -149,13 +149,13 @@ class StepRun:
         has_other_owner = self._job.journal.is_fenced  # The store has then rejected a commit.
         if self._is_held_back or has_other_owner:
             self._journal.undo_start()
-            raise Interrupted
+            raise StepInterrupted
         self.function.call()
 
     def _finish(self, error: BaseException | None) -> None:
         """End the attempt, which has either written its result or raised `error`."""
         try:
-            if error is None or isinstance(error, Interrupted | asyncio.CancelledError):
+            if error is None or isinstance(error, StepInterrupted | asyncio.CancelledError):
                 return
             if not self._is_outcome(error):
                 raise error
