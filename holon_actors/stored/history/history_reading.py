@@ -96,7 +96,11 @@ class HistoryReading:
             if not self._skips_gaps:
                 raise HistoryGap(str(ref.address), self._position, page.after + 1)
             self._position = page.after
+        if not self._follows:
             self._end = min(self._end or 0, page.newest)  # A restore may have cut the history.
+            # Behind a gap, the page may have events that are newer than this call.
+            wanted_count = max(0, self._end - page.after)
+            page = HistoryPage(page.after, page.events[:wanted_count], page.newest)
         self.page_start = page.after
         count = len(page.events)
         self._position += count

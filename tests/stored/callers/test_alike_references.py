@@ -15,7 +15,9 @@ from holon_actors import (
     blocking,
     flow,
 )
+from holon_actors.actors.keyed.stored_messages import HistoryPage
 from holon_actors.durable import EntityRef, HistoryGap
+from holon_actors.stored.for_engines import calls
 from holon_actors.testing import TestEngine
 
 pytestmark = pytest.mark.slow
@@ -193,7 +195,7 @@ async def test_a_read_by_name_skips_removed_events_and_a_follower_is_told_of_the
         assert await anext(events) == (1, 1)
         await asyncio.gather(*(ref.ask(1) for _ in range(80)))
         numbers = [number async for number, _ in events]
-        assert numbers[-1] >= 100
+        assert numbers[-1] == 100
         assert 80 not in numbers
 
         with pytest.raises(HistoryGap):
@@ -207,6 +209,23 @@ async def test_a_read_by_name_ends_if_its_key_is_deleted_meanwhile():
         events = ref.history()
         await anext(events)
         await ref.ask("erase")
+        assert len(await collect(events)) < 99
+
+
+async def test_a_read_ends_if_a_restore_cuts_the_history_at_its_position(monkeypatch):
+    requests = []
+
+    async def read_cut_history(connection, name, request):
+        assert not requests, "the read repeats its request"
+        requests.append(request)
+        return HistoryPage(request.after, [], request.after)
+
+    async with DurableEngine(":memory:", entities=[StoredKiosk]) as engine:
+        ref = engine.ref("Kiosk", "north")
+        await asyncio.gather(*(ref.ask(1) for _ in range(100)))
+        events = ref.history()
+        await anext(events)
+        monkeypatch.setattr(calls, "read_page", read_cut_history)
         assert len(await collect(events)) < 99
 
 
