@@ -3,17 +3,19 @@
 import asyncio
 import contextvars
 from contextlib import suppress
+from dataclasses import replace
 
 from holon_actors.durable import StoreUnavailable, admin
 from holon_actors.persistence.connection import connect
 from holon_actors.testing import StoreProfile
-from tests.stored.generated.programs import Fault
+from tests.stored.generated.programs import CHANGES, Fault
 from tests.stored.generated.records import FaultSpan
 
 OPERATOR = "scenario"  # The store sees the commands of an operator come from this node.
 _USUAL_SECONDS = {"pause": 8, "outage": 4, "store_loss": 0.3}
 _RESTART_S = 0.5
 _DROPS = 4
+_FOLLOWING_S = 2  # A fault waits so long for the attempt that it follows.
 # These need a host that no other of them disturbs.
 _HOST_FAULTS = ("crash", "power_cut", "late_commit", "pause", "deploy", "engine_restart")
 
@@ -29,10 +31,30 @@ class Faults:
 
     async def cause(self, fault):
         await asyncio.sleep(fault.at_s)
-        span = self._begin_span(fault)
+        host = self._hosts.get(fault.host)
+        if fault.follows is not None:
+            host = await self._wait_for_attempt(fault) or host
+        span = self._begin_span(replace(fault, host=self._hosts.all.index(host)))
         seconds = fault.seconds or _USUAL_SECONDS.get(fault.kind, _RESTART_S)
-        await self._cause_at(self._hosts.get(fault.host), fault.kind, fault, seconds)
+        await self._cause_at(host, fault.kind, fault, seconds)
         span.end_s = self._sim.time()
+
+    async def _wait_for_attempt(self, fault):
+        """Return the host for a fault that follows an attempt, or None if none has come."""
+        ended = asyncio.get_running_loop().create_future()
+
+        def watch(attempt):
+            has_change = any(done.op in CHANGES for done in attempt.steps)
+            if attempt.kind == fault.follows and has_change and not ended.done():
+                ended.set_result(attempt)
+
+        self._world.session.attempt_watchers.append(watch)
+        await asyncio.wait([ended], timeout=_FOLLOWING_S)
+        if not ended.done():
+            return None
+        await asyncio.sleep(fault.lag_s)
+        own_host = self._hosts.find(ended.result().host)
+        return self._hosts.get(self._hosts.all.index(own_host) + fault.host)
 
     def _begin_span(self, fault):
         span = FaultSpan(fault, self._sim.time(), self._sim.time())
@@ -105,8 +127,11 @@ class Faults:
     def _list_peers(self, host):
         return [name for name in self._sim.nodes if name != host.name]
 
-    def _name_peer(self, fault):
-        return "web" if fault.peer is None else self._hosts.get(fault.peer).name
+    def _name_peer(self, host, fault):
+        if fault.peer is None:
+            return "web"
+        peer = self._hosts.get(self._hosts.all.index(host) + fault.peer)
+        return "web" if peer is host else peer.name
 
     async def _cause_split(self, host, fault, seconds):
         """The host reaches only the store."""
@@ -118,12 +143,12 @@ class Faults:
             self._network.mend(host.name, peer)
 
     async def _cause_held_link(self, host, fault, seconds):
-        self._network.clog(host.name, self._name_peer(fault), seconds, one_way=True)
+        self._network.clog(host.name, self._name_peer(host, fault), seconds, one_way=True)
         await asyncio.sleep(seconds)
 
     async def _cause_reset(self, host, fault, seconds):
         """The connection breaks, with what the host has sent meanwhile."""
-        peer = self._name_peer(fault)
+        peer = self._name_peer(host, fault)
         self._network.cut(host.name, peer, one_way=True)
         await asyncio.sleep(seconds)
         self._network.reset(host.name, peer)

@@ -20,9 +20,11 @@ from tests.stored.generated.programs import (
     HOOKS,
     INSERTS,
     INTERLEAVED,
+    LOSSES,
     OPERATIONS,
     OPTION_OF_OPERATION,
     OPTIONS,
+    OUTAGES,
     POISON,
     REFUSED_ROWS,
     RETRIED,
@@ -187,6 +189,8 @@ class _ProgramGenerator:
         for group in groups:
             own_timing = _Timing(self.random, choice([0, 0.02, 0.2, 3]), program.commit_s)
             program.actions += group.draw_actions(shared_timing if has_faults else own_timing)
+            if fault_kinds:
+                program.actions += group.draw_reads(shared_timing)
         if POISON in self.world:
             program.actions.append(groups[0].draw_poison(shared_timing))
         elif fault_kinds:
@@ -223,18 +227,20 @@ class _ProgramGenerator:
         kinds.sort(key=lambda kind: kind not in self.common)
         kinds = kinds[: self.random.choice([1, 2, 3])]
         if any("new_columns" in actor_class.options for actor_class in self.classes.values()):
-            kinds = ["deploy_all", *self.random.choices(DEPLOYS[:3], k=1), *kinds[:1]]
+            kinds = ["deploy_all", *self.random.choices(DEPLOYS[:3], k=2), *kinds[:1]]
         return [kind for kind in kinds if kind not in self.without]
 
     def _add_faults(self, program, kinds, timing):
         for kind in kinds:
-            count = 1 if kind == "deploy_all" else self.random.choice([1, 2, 2])
+            count = 1 if kind in DEPLOYS else self.random.choice([1, 2, 2])
             for _ in range(count):
-                program.faults += self._draw_faults(program, kind, timing.draw_near_moment())
+                at_s = timing.draw() if kind in DEPLOYS else timing.draw_near_moment()
+                program.faults += self._draw_faults(program, kind, at_s)
         program.faults.sort(key=lambda fault: fault.at_s)
         deploys = [fault for fault in program.faults if fault.kind in DEPLOYS]
         for number, fault in enumerate(deploys):
-            fault.release = 1 if number == 0 else self.random.choice([0, 1])
+            is_upgrade = number == 0 or fault.kind == "deploy_all"
+            fault.release = 1 if is_upgrade else self.random.choice([0, 0, 1])
         if self.random.random() < 0.1:  # These calls show whether the hosts have recovered.
             for action in self.random.sample(program.actions, 8):
                 action.at_s += _AFTER_FAULTS_S
@@ -245,7 +251,13 @@ class _ProgramGenerator:
         hosts = range(program.host_count)
         fault = Fault(at_s, kind, choice(hosts), choice(_FAULT_SECONDS.get(kind, [None])))
         if kind in ("held_link", "reset"):
-            fault.peer = choice([None, *(host for host in hosts if host != fault.host)])
+            fault.peer = choice([None, *hosts[1:]])
+        if kind in (*LOSSES, *OUTAGES, "held_link") and self.random.random() < 0.6:
+            # So the fault meets a commit on its way, or the response to one.
+            kinds = [script.kind for script in program.list_scripts() if script.steps]
+            fault.follows = choice(kinds or [None])
+            fault.host = choice([0, 0, 1])
+            fault.lag_s = choice([0, 0.75 * program.commit_s])
         if kind == "replay":
             fault.at_s += choice([0.5, 3])
         if kind == "drop":
@@ -267,7 +279,8 @@ class _Timing:
         self._random = rng
         self._span_s = span_s
         self._nearness_s = min(span_s, 0.01 + 3 * commit_s)
-        self._moments_s = [rng.uniform(0, span_s) for _ in range(3)]
+        self._start_s = rng.choice([0, 1])  # The first followers may have their snapshots by then.
+        self._moments_s = [self._start_s + rng.uniform(0, span_s) for _ in range(3)]
 
     def draw_near_moment(self):
         moment_s = self._random.choice(self._moments_s)
@@ -276,13 +289,14 @@ class _Timing:
     def draw(self):
         if self._random.random() < 0.7:
             return self.draw_near_moment()
-        return round(self._random.uniform(0, self._span_s), 4)
+        return round(self._start_s + self._random.uniform(0, self._span_s), 4)
 
 
 class _GroupGenerator:
     def __init__(self, program_generator, name, host_count):
         self.name = name
         self.host_count = host_count
+        self.without = program_generator.without
         self.random = program_generator.random
         self.classes = program_generator.classes
         self.has_retries = "retries" in program_generator.world
@@ -301,20 +315,52 @@ class _GroupGenerator:
         first, second = self.random.sample("AB", 2)
         classes = self.random.choice([first, first * 2, first + second, first * 2 + second])
         self.keys = [f"{letter}/{name}{number}" for number, letter in enumerate(classes)]
-        # Transactions form batches only if several arrive together.
-        self.is_rush = "transact" in self.calls and self.random.random() < 0.4
+        # Messages share their commits only if several arrive together.
+        self.is_rush = self.random.random() < 0.35
         if self.is_rush:
+            self._prepare_rush(first, second)
+
+    def _prepare_rush(self, first, second):
+        """Give the group few operations, and let most of its scripts change something."""
+        self.ops = self.random.sample(self.ops, min(len(self.ops), 4))
+        self.ops += ["set", "set"]
+        if "tables" in self.classes[first].options:
+            self.ops += ["insert", "insert"]
+            self.ops += self.random.choice([[], ["duplicate"], ["duplicate"]])
+            self.ops += self.random.sample(ANSWERS, 1)
+        self.keys = [f"{first}/{self.name}0"]
+        if "transact" in self.calls and self.random.random() < 0.7:
             self.calls += ["transact"] * len(self.calls)
-            self.ops += ["set"] * (len(self.ops) // 2)
-            self.keys = [f"{first}/{name}0", f"{second}/{name}1", f"{first}/{name}2"]
+            self.ops += self.random.choice([[], ["reject"]])
+            self.keys += [f"{second}/{self.name}1", f"{first}/{self.name}2"]
+        self.ops = [op for op in self.ops if op not in self.without]
 
     def draw_actions(self, timing):
         if self.is_rush:
-            at_s = timing.draw_near_moment()
-            times_s = [at_s] * 6 + [timing.draw() for _ in range(5)]
+            times_s = [timing.draw_near_moment()] * 7 + [timing.draw() for _ in range(4)]
         else:
-            times_s = [timing.draw() for _ in range(self.random.randint(3, 12))]
-        return [self._draw_action(at_s) for at_s in times_s]
+            times_s = [timing.draw() for _ in range(self.random.randint(3, 10))]
+        actions = [self._draw_action(at_s, self.random.choice(self.calls)) for at_s in times_s]
+        if "snapshot" in self.calls and self.random.random() < 0.6:
+            actions += self._draw_audience()
+        return actions
+
+    def _draw_audience(self):
+        """Return two followers of one key, which are there from the start to the end."""
+        key = self.random.choice(self.keys)
+        hosts = {"ada": None, "bob": self.random.randrange(self.host_count)}
+        return [
+            Action(0, [Script("snapshot", key)], self.name, member=member, host=host)
+            for member, host in hosts.items()
+        ]
+
+    def draw_reads(self, timing):
+        """Return a read of each key. It loads the key while a fault may still be going on."""
+        at_s = timing.draw_near_moment() + self.random.choice([1.5, 2.5])
+        return [Action(at_s, [self._make_read(key)], self.name) for key in self.keys]
+
+    def _make_read(self, key):
+        return Script("ask_id" if self._is_entity(key) else "ask", key)
 
     def draw_poison(self, timing):
         """Return an action whose message, or whose reminder, crashes each host that handles it."""
@@ -329,9 +375,8 @@ class _GroupGenerator:
     def _is_entity(self, key):
         return "entity" in self.classes[key[0]].options
 
-    def _draw_action(self, at_s):
+    def _draw_action(self, at_s, kind):
         choice = self.random.choice
-        kind = choice(self.calls)
         key = choice(self.keys)
         if self._is_entity(key) and kind in _NO_CALLS_OF_ENTITIES:
             kind = "ask"
@@ -360,14 +405,16 @@ class _GroupGenerator:
     def _fill_call(self, action):
         choice = self.random.choice
         script = action.scripts[0]
-        habit = choice(["repeat", "repeat", "send", "send", None, None])
+        habit = choice(["repeat", "repeat", "send", None, None, None])
         if habit == "repeat" and action.has_id:
             action.again_after_s = choice([0, 0.003, 1])
         elif habit == "send" and action.kind == "stored":
             action.scripts.append(self.draw_script("ask", script.key, _DEPTH_MAX))
         elif habit == "send" and action.kind == "ask_id" and action.has_id:
-            # These operations mean the same in the handler of an ask and of a stored message.
-            action.is_sent_again = all(step.op in ("set", "emit", "put") for step in script.steps)
+            # This step means the same in the handler of an ask and of a stored message.
+            script.steps = [Step("set")]
+            action.is_sent_again = True
+            action.timeout_s = choice([None, 0.001, 0.05])
         if "impatience" in self.habits and action.kind in ("ask", "ask_id", "transact"):
             action.timeout_s = choice([None, 0.05, 0.3, 1])
 
@@ -390,6 +437,10 @@ class _GroupGenerator:
             if op in _HARMFUL and self.random.random() < 0.3:
                 op = self.random.choice(ops)
             if op in ANSWERS and any(step.op in ANSWERS for step in script.steps):
+                continue
+            # Each further failure would make the run wait much longer for a retry.
+            has_failure = any(step.op == "raise_once" for step in script.steps)
+            if op == "raise_once" and has_failure and not self.has_retries:
                 continue
             step = self._draw_step(op, key, depth + 1, is_harmless or kind in HOOKS)
             script.steps.insert(0 if op == "stash" else len(script.steps), step)

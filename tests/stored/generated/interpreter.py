@@ -98,6 +98,7 @@ class Session:
         self.job_tokens = {}  # The token of each job's `submit`, by the id of the job.
         self.clock = None  # The world sets this function, which returns the seconds of the run.
         self.crash_host = None  # And this one, which takes the name of an actor system.
+        self.attempt_watchers = []  # Each is called with every attempt that ends.
         self.next_actor_number = itertools.count().__next__
         self._tried = set()
 
@@ -174,8 +175,11 @@ async def work(order: JobOrder) -> int:
         script = session.run.scripts[number]
         ref = session.make_ref(script.key)
         call = ref.send if script.kind == "job_send" else ref.ask
-        with suppress(Exception):  # The model judges the attempts of this call.
+        try:
             await call(session.make_message(script, order.token))
+        except Exception as error:  # noqa: BLE001  # The model judges each error.
+            failed = Call([script], order.token, True, False, 0, 0, error=error)
+            session.run.job_errors.append(failed)
     if order.wait_s is not None:
         events = []
         with suppress(FlowTimeout):
@@ -296,6 +300,7 @@ class _Performance:
             time_s=session.clock(),
             members=actor.members,
             actor=actor.actor_number,
+            host=actor.system.name,
             release=actor.release,
         )
         self.run.add_attempt(self.attempt)
@@ -358,6 +363,8 @@ class _Performance:
         self.attempt.outcome = outcome
         self.attempt.end_tick = self.run.next_tick()
         self.run.last_activity_s = self.session.clock()
+        for watcher in self.session.attempt_watchers:
+            watcher(self.attempt)
 
     def _count_period(self):
         """Cancel a periodic reminder after a few attempts, so that the run ends."""
@@ -507,7 +514,7 @@ class _Performance:
         attempts = self.run.get_attempts(self.attempt.script, self.attempt.cause)
         if len(attempts) > _CRASHES_MAX:
             return None
-        self.session.crash_host(self.actor.system.name)
+        self.session.crash_host(self.attempt.host)
         return asyncio.Event().wait()
 
     def do_raise(self, done):

@@ -467,9 +467,6 @@ class _Model:
         source = self.steps_by_token.get(call.cause)
         if call.kind != "transact" or call.has_id or source is None:
             return False
-        # stored-details.md, "Entity": a transaction with one counts once, as its asks do.
-        if any(map(self.is_entity, call.keys)):
-            return False
         return source.attempt.kind in (*RETRIED, "ask_id", "job_ask")
 
     def check_reply(self, call, attempts, result):
@@ -798,14 +795,14 @@ class _Model:
         if message.script.kind == "job_send":
             ask = message.source.step.scripts[-1]
             return run.get_attempts(ask, message.cause) if ask.kind == "job_ask" else []
-        if not self.is_entity(message.key) or message.cause not in run.commit_ticks:
-            return []
         sender = message.source.attempt
+        if not self.is_entity(message.key) or not self.stored[message.source.part]:
+            return []
         return [
             attempt
             for done in self.steps_by_key[sender.key]
             if done.op == "ask" and done.step.scripts[0].key == message.key
-            if done.attempt.tick > run.commit_ticks[message.cause]
+            if done.attempt.tick > (sender.end_tick or done.attempt.tick)
             if done.attempt.kind not in INTERLEAVED
             for attempt in run.get_attempts(done.step.scripts[0], done.token)
         ]
@@ -836,6 +833,8 @@ class _Model:
                 cancels = self.list_job_calls(self.steps_by_token[attempt.cause], "cancel_job")
                 if attempt.job_status != "cancelled" or not cancels:
                     self.fail("job_status", f"its job is {attempt.job_status}", attempt)
+        for call in self.run.job_errors:
+            self.check_error_of_job(call)
         for token, events in self.run.job_events.items():
             submit = self.steps_by_token[token]
             for event in events:
@@ -845,6 +844,17 @@ class _Model:
                 self.fail("doubled_event", f"its job has got {events}", submit.attempt)
             if not events and not self.has_faults:
                 self.check_job_was_left_waiting(submit)
+
+    def check_error_of_job(self, call):
+        """stored-details.md, "Calls of a job": an ask ends with the handler's reply or error, or
+        after the loss of two processes.
+        """
+        attempts = self.run.get_attempts(call.scripts[0], call.cause)
+        name = _name_error(call.error)
+        is_own = any(map(_has_failed, attempts)) and name not in _UNSURE_ERRORS
+        is_spent = name == "OutcomeUnknown" and _has_checkpoint(attempts)
+        if not (is_own or is_spent or (name == "NodeUnreachable" and self.losses)):
+            self.fail_call("job_error", call)
 
     def check_job_was_left_waiting(self, submit):
         for op in JOB_CALLS:
@@ -1115,6 +1125,11 @@ class _Model:
         is_change = done.attempt.kind == "transact" or not earlier_ops.isdisjoint(_WITNESSES)
         if is_change and not self.program.has_option(done.attempt.key, "save_every"):
             self.demand(done.part, True, "follower_undone", f"a follower has its {done.op}", tick)
+        if done.attempt.kind == "transact":  # Its item "leaves with the commit".
+            attempts = [other for other in self.run.attempts if other.cause == done.attempt.cause]
+            commits = [commit for other in attempts for commit in self.commits[other.parts[0]]]
+            if min(commits, default=0) > tick:
+                self.fail("before_commit", f"a follower has its {done.op}", done.attempt)
 
     def check_members(self, key):
         """live-details.md, "Members": they are the names of the open followers, and

@@ -82,7 +82,7 @@ def _show_fault(program, fault):
     details = [f"host={fault.host % program.host_count}"]
     details += [
         f"{name}={getattr(fault, name)}"
-        for name in ("seconds", "peer", "release", "key")
+        for name in ("seconds", "peer", "release", "key", "follows", "lag_s")
         if getattr(fault, name) != getattr(Fault, name)
     ]
     return f"# {fault.kind}: {', '.join(details)}"
@@ -150,7 +150,9 @@ def show_events(run):
     for attempt in run.attempts:
         steps = [done.op + "*" * (done.token in run.commit_ticks) for done in attempt.steps]
         outcome = repr(attempt.error) if attempt.error else attempt.outcome or "cut"
-        text = f"{run.describe(attempt)} (actor {attempt.actor}), for {attempt.cause}"
+        text = (
+            f"{run.describe(attempt)} ({attempt.host}, actor {attempt.actor}), for {attempt.cause}"
+        )
         text += f": {' '.join(steps)} -> {outcome}"
         lines.append((attempt.time_s, text))
     answered = [call for call in run.calls if call.end_s is not None]

@@ -129,9 +129,13 @@ class Fault:
     kind: str
     host: int = 0
     seconds: float | None = None  # This is how long it lasts, unless it has its usual length.
-    peer: int | None = None  # This host is at the other end of a link. None is the client.
+    peer: int | None = None  # The other end of a link, counted from `host`. None is the client.
     release: int = 0  # A host that starts has this release of the classes, 0 or 1.
     key: str | None = None  # An operator drops the messages of this key, or its class's table.
+    # With a kind of script here, the fault waits until one of those changes something, and then for
+    # `lag_s`. Its `host` then counts from the host of that attempt.
+    follows: str | None = None
+    lag_s: float = 0.0
 
 
 @dataclass(eq=False)

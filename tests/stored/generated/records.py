@@ -69,6 +69,7 @@ class Attempt:
     time_s: float
     members: list[str]
     actor: int  # Each actor object has a number, which is higher than those of earlier ones.
+    host: str
     release: int
     parts: list[Part] = field(default_factory=list)
     outcome: str | None = None  # It is "return", "raise" or "stash", unless the attempt was cut.
@@ -206,6 +207,7 @@ class Run:
         self.column_samples = []
         self.final_releases = {0}  # Those of the hosts that run in the end.
         self.started_jobs = set()  # The tokens of their `submit`.
+        self.job_errors = []  # Each is a `Call` of a job that has raised.
         self.job_events = {}  # The tokens of the events that each job has got, once it has ended.
         self.unhandled = []  # The keys and messages that no handler has taken.
         self.endings = {}

@@ -10,7 +10,7 @@ from functools import partial
 
 from tests.stored.generated.programs import INTERLEAVED, OPTION_OF_OPERATION, POISON, WAITS
 
-_CPU_TIME_MAX_S = 60  # A program that never ends is slow to run. Shrink the result again for more.
+_CPU_TIME_MAX_S = 30  # A program that never ends is slow to run. Shrink the result again for more.
 _SIMPLEST_WORLD = {
     "faults": [],
     "crowd": [],
