@@ -18,7 +18,7 @@ from holon_transports.codec.adapters import refusing_torch
 from holon_transports.errors import CodecError
 
 from holon_actors.persistence.codec import value_digest, wire_digest
-from holon_actors.stored.states.shared_objects import Contents, contents_of
+from holon_actors.stored.states.shared_objects import Contents, find_contents
 from holon_actors.util.values.deprecated_fields import get_field
 
 
@@ -74,7 +74,7 @@ class Attributes:
         """Return the public attributes of a state, and of the objects in it at any depth."""
         places = [(state, name) for name in sorted(self._derived)]
         if self._has_nested:
-            contents = contents_of([get_field(state, name, None) for name in self.fields])
+            contents = find_contents([get_field(state, name, None) for name in self.fields])
             for cls, names in contents.public_names.items():
                 places += [(owner, name) for name in names for owner in contents.objects[cls]]
         return {

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 from holon_actors.persistence.errors import StateUnreadable
 from holon_actors.stored.states.attributes import digest_or_none
 from holon_actors.stored.states.codec import StateCodec
-from holon_actors.stored.states.shared_objects import contents_of, other_names
+from holon_actors.stored.states.shared_objects import find_contents, list_other_names
 from holon_actors.util.values.deprecated_fields import get_field
 
 _OUTDATED = (
@@ -55,11 +55,11 @@ def compare_with_load(kind: StateCodec, state: Any, load: Callable[[], Any]) -> 
 def _values_in(kind: StateCodec, state: Any) -> Counter[_Value]:
     """Return the attributes at any depth, and the fields if a constructor may change them."""
     fields = {name: get_field(state, name, None) for name in kind.attributes.fields}
-    objects = contents_of(list(fields.values())).objects
+    objects = find_contents(list(fields.values())).objects
     objects.setdefault(type(state), []).append(state)
     values: Counter[_Value] = Counter()
     for cls, instances in objects.items():
-        for name in other_names(instances):
+        for name in list_other_names(instances):
             warning = _OUTDATED.format(name=name, owner=cls.__name__)
             for instance in instances:
                 values[_Value(warning, digest_or_none(getattr(instance, name, None)))] += 1
