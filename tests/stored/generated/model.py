@@ -780,7 +780,10 @@ class _Model:
                     self.fail("ask_order", f"it has overtaken the send {message.cause}", ask)
 
     def is_held_up(self, key):
-        if self.run.dropped_causes:
+        # "Takeovers": a host that has lost its store or its keys kills its actors. That fails a
+        # message, even if its script has not begun.
+        has_kills = any(span.fault.kind in (*OUTAGES, "pause", "split") for span in self.losses)
+        if has_kills or self.run.dropped_causes:
             return True
         attempts = [attempt for attempt in self.run.attempts_by_key[key] if attempt.kind in RETRIED]
         return any(attempt.outcome != "return" or _has_failed(attempt) for attempt in attempts)

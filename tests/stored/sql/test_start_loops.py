@@ -1,13 +1,15 @@
 """No key restarts for ever because its start leads to a refused row."""
 
 import asyncio
+from dataclasses import dataclass
 
 import pytest
 
-from holon_actors import ConfigError, RowRefused, handler
+from holon_actors import ClusterClient, ConfigError, RowRefused, StoredActor, handler
 from holon_actors.durable import admin
 from holon_actors.persistence.connection import connect
 from holon_actors.stored.core.start_loops import StartLoop
+from holon_actors.testing import Simulation
 from tests.stored.kit import find_outcome
 from tests.stored.sql.shops import RUNS, Shop, with_shop
 
@@ -215,3 +217,47 @@ def test_only_quick_refusals_without_progress_in_a_row_make_a_key_rest():
     loop.note_refusal(refusal, 16)
     with pytest.raises(ConfigError):
         loop.begin_load("ada", 17.9)
+
+
+@dataclass
+class Visits:
+    starts: int = 0
+    count: int = 0
+
+
+class Gate(StoredActor[Visits], columns=["starts"]):
+    on_start = None
+
+    def started(self):
+        if Gate.on_start is not None:
+            Gate.on_start()
+        self.state.starts += 1
+
+    @handler
+    def visit(self, is_last: bool = False) -> int:
+        self.state.count += 1
+        if is_last:
+            self.stop()
+        return self.state.count
+
+
+def test_the_messages_of_a_key_outlast_a_conflict_in_the_write_of_its_start(monkeypatch):
+    async def scenario(sim):
+        store = sim.store(sql=True)
+        sim.node("host", start=lambda system: system.cluster.host(Gate, store=store))
+        gate = ClusterClient(store=store, system=sim.node("web", bind=None)).ref(Gate, "north")
+        await gate.ask(Gate.visit())
+        store.sql("CREATE UNIQUE INDEX starts ON holon_state_gate (starts)")
+        await asyncio.sleep(3)
+        earlier_rows = dict(store.table.rows)
+        await gate.ask(Gate.visit(is_last=True))
+        await asyncio.sleep(1)
+
+        def fail_over():
+            monkeypatch.setattr(Gate, "on_start", None)
+            store.table.rows.update(earlier_rows)
+
+        monkeypatch.setattr(Gate, "on_start", fail_over)
+        assert await asyncio.gather(*(gate.ask(Gate.visit()) for _ in range(3))) == [2, 3, 4]
+
+    Simulation(seed=0, strategy="fifo").run(scenario)
