@@ -1,6 +1,6 @@
 """`StoredDict`: a mapping in the state of a stored actor, with a row for each entry.
 
-Its values are immutable, so it only notes which keys are assigned or removed. `stored.states.state_dicts`
+Its values are immutable, so it only notes which keys are assigned or removed. `state_dicts`
 turns those notes into rows. A dict that belongs to no state takes no notes.
 """
 
