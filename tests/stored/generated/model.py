@@ -584,7 +584,9 @@ class _Model:
                 is_answer = str(attempt.number) == str(call.error) and not is_failure
                 if is_answer and not self.saves_behind(attempt):
                     self.shown.add(attempt.parts[-1])
-        for attempt in attempts:
+        # stored-details.md, "Ids": after a lost link, the first copy of an ask may still run.
+        has_copies = call.kind == "ask_id" and bool(self.list_losses(call.time_s, call.end_s))
+        for attempt in guilty if has_copies else attempts:
             last_part = attempt.parts[-1]
             is_undone = last_part.checkpoint is None or name == "RowRefused"
             if is_undone and not call.is_repeated and not self.saves_behind(attempt):
