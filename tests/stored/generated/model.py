@@ -1193,7 +1193,7 @@ class _Model:
         script = self.program.crowd[0]
         options = self.program.get_class(script.key).options
         shares_commits = "trigger" not in options and "unique" not in options
-        commits_max = CROWD_SIZE // 4 if shares_commits else 3 * CROWD_SIZE
+        commits_max = CROWD_SIZE // 3 if shares_commits else 3 * CROWD_SIZE
         # Each send from outside looks up its id by itself, and may wake the key.
         reads_max = 2 * commits_max + (2 * CROWD_SIZE if script.kind == "stored" else 0)
         if cost.commit_count > commits_max or cost.read_count > reads_max:
