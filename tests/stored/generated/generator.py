@@ -112,7 +112,7 @@ _FEW_OPERATIONS = {
     "constructor": ("set", "put", "emit", "insert", "remind"),
     "stopped": ("set", "put", "emit", "insert"),
 }
-# stored-details.md, "Entity": it has no such calls, and each of its asks has an id.
+# stored-details.md, "Entity": it has no concurrent method and no stream, and its asks count once.
 _NO_CALLS_OF_ENTITIES = ("tell", "concurrent", "stream", "history")
 _NO_OPERATIONS_OF_ENTITIES = ("pipe", "schedule", "stash")
 _FAULT_SECONDS = {
