@@ -73,8 +73,10 @@ class TestGrpc(Conformance):
         # A drain closes the port. gRPC may cancel a call that arrives at that very moment.
         await until(lambda: not is_listening(way.server.port))
         async with GrpcClient(way.server.address) as late_client:
-            with pytest.raises(GrpcServerUnreachable):
+            with pytest.raises(GrpcCallError) as raised:
                 await late_client.call("add", 1, timeout=30)
+        # The clients of a process share their connection, which may not have heard of the drain.
+        assert raised.type is GrpcServerUnreachable or "CANCELLED" in str(raised.value)
         gates["drain"].set()
         assert await draining == 0
         assert await under_way == Answer(Code.OK, "drain")
