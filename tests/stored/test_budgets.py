@@ -221,17 +221,22 @@ async def test_the_write_of_an_entity_keeps_to_its_budget_beside_that_of_a_store
     assert entity_calls - actor_calls <= 92
 
 
+def count_claims():
+    return sum(type(value) is Claim for value in gc.get_objects())
+
+
 @virtual
 async def test_a_transaction_leaves_no_cycle_for_the_garbage_collector():
     async with ActorSystem("host", **QUIET) as system:
         system.cluster.host(Counter, store=Store())
         asks = [(system.cluster.ref(Counter, key), Counter.add(1)) for key in ("ada", "bob")]
         gc.collect()
+        earlier_count = count_claims()  # The objects of other tests may still be alive.
         gc.disable()
         try:
             for _ in range(20):
                 await transact(*asks)
-            assert sum(type(value) is Claim for value in gc.get_objects()) <= len(asks)
+            assert count_claims() - earlier_count <= len(asks)
         finally:
             gc.enable()
 
